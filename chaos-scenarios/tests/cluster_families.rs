@@ -3,10 +3,10 @@
 
 mod relay;
 
-use crate::length::{is_full, short_or_full};
 use chaos_scenarios::check::situations;
 use chaos_scenarios::check::trial::{self, Ending, Trial};
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
+use quorate_testbed::length::{is_full, short_or_full};
 use relay::Relayed;
 use sim::scenario::{FaultKind, Scenario};
 use sim::{RunOptions, TraceHash};

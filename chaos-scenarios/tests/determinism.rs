@@ -1,10 +1,10 @@
 //! A run depends only on its scenario. Its trace is the same in this process, in another one, and
 //! on any number of threads.
 
-use crate::length::short_or_full;
 use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign;
+use quorate_testbed::length::short_or_full;
 use std::process::Command;
 
 #[test]

@@ -1,10 +1,10 @@
 //! Checks fault-free runs: every architecture against a reference model of MQTT and for superlinear cost, and
 //! a cluster against a single node.
 
-use crate::length::short_or_full;
 use broker_core::FeatureLevel;
 use chaos_scenarios::check::architectures;
 use chaos_scenarios::check::fault_free::{Check, compare_with_single_node};
+use quorate_testbed::length::short_or_full;
 use sim::{Opener, Production};
 use std::ops::Range;
 

@@ -2,8 +2,6 @@
 
 #![cfg(madsim)]
 
-#[path = "support/deadline.rs"]
-mod deadline;
 #[path = "support/engine.rs"]
 mod engine;
 

@@ -1,20 +1,16 @@
-//! Integration tests: seeded campaigns, the `chaos` command and the generated documents.
+//! Integration tests: scenario families, engines, the `chaos` command and the generated documents.
 
 #![cfg(not(madsim))]
 
 mod broker_options;
-mod campaign;
 mod client;
 mod cluster_families;
 mod command;
-#[path = "support/deadline.rs"]
-mod deadline;
 mod determinism;
 mod documents;
 mod farm;
 mod fault_free;
 mod full_disks;
-mod length;
 mod merge;
 mod pairs;
 mod regressions;

@@ -3,8 +3,8 @@
 #[path = "support/engine.rs"]
 mod engine;
 
-use crate::length::short_or_full;
 use chaos_scenarios::run::engines::Engine;
+use quorate_testbed::length::short_or_full;
 
 #[test]
 fn cluster_seeds_hold() {

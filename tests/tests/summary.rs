@@ -1,6 +1,6 @@
 //! Prints the totals of the campaigns that this `cargo test` has run. Cargo runs this executable last.
 //!
-//! `chaos-scenarios/tests/campaign.rs` records each campaign, with the process ID of cargo.
+//! `chaos-scenarios/campaign` records each campaign, with the process ID of cargo.
 
 use serde_json::Value;
 use std::collections::BTreeSet;

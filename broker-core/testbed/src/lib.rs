@@ -21,6 +21,7 @@ mod clients;
 mod config;
 mod connections;
 mod disk;
+pub mod length;
 mod memory_disk;
 pub mod network;
 mod nodes;

@@ -1,6 +1,5 @@
 //! The tests for every engine except the simulator. Each run has a process of its own.
 
-use crate::deadline;
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use chaos_scenarios::run::campaign::{self, Task};
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
@@ -28,7 +27,7 @@ fn tasks(engine: Engine, count: usize) -> Vec<Task> {
 /// Checks that every invariant holds in `count` runs.
 pub(crate) fn seeds_hold(engine: Engine, count: usize) {
     let perform = |task: &Task| subprocess::trial(program(), engine, task, &[]);
-    let summary = deadline::run(engine.name(), &tasks(engine, count), cores(), perform, |_| {});
+    let summary = campaign::run_by(&tasks(engine, count), cores(), perform, |_| {});
     println!("{}: {}", engine.name(), summary.line());
     assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
     assert!(

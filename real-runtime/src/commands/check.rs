@@ -4,7 +4,6 @@
 //! and prints the result.
 
 use crate::commands::output::print;
-use crate::commands::serve::{DryRunReport, dry_run};
 use broker_core::membership::Directory;
 use clap::Args;
 use quorate_common::config::replica_count;
@@ -13,6 +12,7 @@ use quorate_common::config::{
 };
 use quorate_common::error::Failure;
 use quorate_node::storage::data_dir_identity::adopt_rejoined_id;
+use quorate_server::serve::{DryRunReport, dry_run};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,6 @@
 mod current_members;
 mod in_place;
 
-use crate::commands::invitation::settings::Settings;
 use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::members::{client_from_config, members_at, rejoined, request_from_any_node};
 use crate::commands::output::print_line;
@@ -12,8 +11,6 @@ use crate::commands::prepare::{
     ADMIN_TOKEN_FILE, MONITORING_TOKEN_FILE, admin_section, monitoring_section, node_config_text,
 };
 use crate::commands::runtime;
-use crate::commands::serve;
-use crate::commands::serve::ServeArgs;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, Member};
@@ -28,6 +25,9 @@ use quorate_node::peer::handshake::{INVITED, Identity};
 use quorate_node::transport::SecureNet;
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{Net as _, TokioNet};
+use quorate_server::inheritance::settings::Settings;
+use quorate_server::serve;
+use quorate_server::serve::ServeArgs;
 use std::env;
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};

@@ -25,7 +25,7 @@ pub mod passwd;
 pub mod prepare;
 #[cfg(not(madsim))]
 mod recorder;
-pub mod serve;
+mod serve;
 mod top;
 
 // Helper modules that several subcommands share.
@@ -35,8 +35,6 @@ mod help;
 mod invitation;
 mod node_selector;
 mod operator_client;
-mod output;
-mod runtime;
 mod saved_connection;
 
 #[cfg(test)]
@@ -44,6 +42,7 @@ mod tests;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use quorate_common::error::Failure;
+use quorate_server::{output, runtime};
 
 const EXAMPLES: &str = "\
     Examples:\n  quorate                                          run a local trial cluster\n  \

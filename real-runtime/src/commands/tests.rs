@@ -1,11 +1,11 @@
 use super::dev::DevArgs;
 use super::members::MembersArgs;
 use super::passwd::PasswdArgs;
-use super::serve::ServeArgs;
 use super::{Cli, Command, command, dispatch};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member, Weight};
 use clap::Parser as _;
+use quorate_server::serve::ServeArgs;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ fn dev(line: &str) -> DevArgs {
 
 fn serve(line: &str) -> ServeArgs {
     let Command::Serve(options) = parse(line) else { panic!("{line}") };
-    ServeArgs::from_options(&options)
+    options.to_args()
 }
 
 fn members(line: &str) -> MembersArgs {

@@ -3,8 +3,8 @@
 pub use crate::commands::dev::DevArgs;
 pub use crate::commands::members::MembersArgs;
 pub use crate::commands::passwd::PasswdArgs;
-pub use crate::commands::serve::ServeArgs;
 pub use quorate_node::certs::CertsArgs;
+pub use quorate_server::serve::ServeArgs;
 
 use crate::commands::{self, Cli, Command};
 
@@ -42,7 +42,7 @@ fn request(cli: &Cli) -> Option<Request> {
     Some(match &cli.command {
         None => Request::Dev(DevArgs::default()),
         Some(Command::Dev(dev)) if dev.replicas.count.is_none() => Request::Dev(DevArgs::from_options(dev)),
-        Some(Command::Serve(serve)) => Request::Serve(ServeArgs::from_options(serve)),
+        Some(Command::Serve(serve)) => Request::Serve(serve.to_args()),
         Some(Command::Members(members)) if !members.needs_http() => {
             Request::Members(MembersArgs::from_options(members))
         }

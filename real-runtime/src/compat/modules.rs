@@ -154,15 +154,15 @@ pub mod process {
 }
 
 pub mod reload {
-    pub use crate::commands::serve::reload::{
+    pub use crate::compat::reload::reload_certificates;
+    pub use quorate_server::serve::reload::{
         AccessFiles, log_nothing_to_reload as say_nothing_is_reloaded, reload_access, reload_log,
         reload_passwords,
     };
-    pub use crate::compat::reload::reload_certificates;
 }
 
 pub mod serve {
-    pub use crate::commands::serve::run;
+    pub use quorate_server::serve::run;
 }
 
 pub mod signals {

@@ -1,10 +1,11 @@
 //! Uses every public item of each release, at every path and with its signature.
 //!
-//! `cargo check -p released-api` fails if a change would break a program written for a release.
+//! `cargo xtask api` fails if a change would break a program written for a release.
 //! Restore the item in the `compat` module of its crate; do not edit the checks. Each module below
 //! is generated once, by `cargo xtask api COMMIT`, and omits the checks of earlier releases. See
 //! `docs/compatibility.md`.
 
+#![cfg(feature = "checks")]
 #![allow(warnings, clippy::all, reason = "generated code that never runs")]
 
 #[rustfmt::skip]

@@ -5,7 +5,7 @@
 //! | MQTT 3.1, 3.1.1 and 5.0, on one machine | [`one_node_speaks_every_version_of_mqtt`] |
 //! | on at least two of three disks | [`any_two_of_three_disks_hold_every_acknowledged_message`] |
 //! | the size of a queue | [`a_queue_keeps_as_many_messages_as_the_readme_says`], [`the_limits_are_the_defaults`] |
-//! | thousands of simulated seeds | `chaos-scenarios/tests/campaign.rs` |
+//! | thousands of simulated seeds | `chaos-scenarios/campaign` |
 //! | the version of Rust, `cargo run` | [`cargo_run_needs_the_named_rust_and_starts_quorate`] |
 //! | "Run a cluster", word for word | [`the_cluster_example_works_without_any_option`]; on other ports in `dev.rs` |
 //! | "Replay a failure", word for word | `guide/mod.rs` |

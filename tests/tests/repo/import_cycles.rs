@@ -40,6 +40,7 @@ fn real_runtime_has_no_import_cycle() {
     [
         "real-runtime",
         "real-runtime/admin",
+        "real-runtime/server",
         "real-runtime/common",
         "real-runtime/loadgen",
         "real-runtime/node",

@@ -17,6 +17,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("sim/sans-io-sim/engine-tests", &["sans-io-sim"]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/heap", &[]),
+    ("real-runtime/ledger", &[]),
     ("real-runtime/madsim", &[]),
     ("real-runtime/process", &[]),
     ("real-runtime/version", &[]),
@@ -33,6 +34,10 @@ const CRATES: &[(&str, &[&str])] = &[
         ],
     ),
     ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-madsim", "quorate-node"]),
+    (
+        "real-runtime/server",
+        &["broker-core", "quorate-admin", "quorate-common", "quorate-madsim", "quorate-node"],
+    ),
     ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
     ("real-runtime/recorder", &["broker-core", "quorate-common", "quorate-node"]),
     (
@@ -47,10 +52,10 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-node",
             "quorate-process",
             "quorate-recorder",
+            "quorate-server",
             "quorate-version",
         ],
     ),
-    ("chaos-scenarios/ledger", &[]),
     ("chaos-scenarios/checkers", &["broker-core", "quorate-ledger", "sim"]),
     ("chaos-scenarios/fault-proxy", &["broker-core", "quorate-common", "sans-io-sim", "sim"]),
     (
@@ -64,13 +69,14 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-ledger",
             "quorate-node",
             "quorate-process",
+            "quorate-server",
             "quorate-testbed",
             "quorate-version",
-            "real-runtime",
             "sans-io-sim",
             "sim",
         ],
     ),
+    ("chaos-scenarios/campaign", &["chaos-scenarios", "quorate-testbed", "sim"]),
     (
         "tests",
         &[

@@ -243,8 +243,7 @@ fn a_resend_into_a_full_queue_is_reported() {
 /// bridge is also killed.
 #[test]
 fn only_bad_messages_are_dead_lettered_on_a_flaky_network() {
-    #[expect(clippy::disallowed_methods, reason = "the variable selects only the number of seeds")]
-    let seeds = if std::env::var("QUORATE_CAMPAIGN").as_deref() == Ok("full") { 400 } else { 24 };
+    let seeds = quorate_testbed::length::short_or_full(24, 400);
     for seed in 0..seeds {
         let mut rng = Rng::from_seed(seed);
         let shape = if seed % 8 == 0 { THREE } else { SINGLE };

@@ -15,9 +15,6 @@
 //! The token does not contain the cluster secret. Members derive the token's key from the secret
 //! and the token's expiry time, so they need not store invitations.
 
-pub(super) mod error;
-mod listeners;
-pub(super) mod revocations;
-pub(super) mod settings;
-mod tables;
+#[cfg(test)]
+mod tests;
 pub(super) mod token;

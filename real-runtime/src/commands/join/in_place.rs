@@ -11,7 +11,7 @@
 use super::{choose_node_id, pending_node_id};
 use crate::commands::members::client_from_config;
 use crate::commands::output::print_line;
-use crate::commands::{runtime, serve};
+use crate::commands::runtime;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, MemberState};
@@ -20,6 +20,7 @@ use quorate_common::config::{Config, Source};
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_node::storage::dir_lock::{self, DirLock};
+use quorate_server::serve;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;

@@ -8,7 +8,7 @@ use super::world::{Command, World};
 use quorate_node::node::run::ShutdownSignal;
 use quorate_node::simulation::{Acceptor, DISK_BYTES, Host, Pending, Socket};
 use quorate_node::transport::{Listener, Net, Stream};
-use real_runtime::internal::commands::serve::{ServeArgs, run_simulated};
+use quorate_server::serve::{ServeArgs, run_simulated};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;

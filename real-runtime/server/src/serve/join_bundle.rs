@@ -1,8 +1,8 @@
 //! The secrets and settings that this member hands to an invited node.
 
-use crate::commands::invitation::error::BundleError;
-use crate::commands::invitation::revocations;
-use crate::commands::invitation::settings::Settings;
+use crate::inheritance::error::BundleError;
+use crate::inheritance::revocations;
+use crate::inheritance::settings::Settings;
 use quorate_common::config::{Config, Listeners, Source, TlsFiles};
 use quorate_common::text_file;
 use quorate_node::node::JoinBundleSource;

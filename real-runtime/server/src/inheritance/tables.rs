@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use toml::{Table, Value};
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct InheritedTables {
+pub struct InheritedTables {
     bridges: Vec<(String, BridgeDefinition)>,
     destinations: Vec<DestinationDefinition>,
 }
@@ -33,7 +33,7 @@ impl InheritedTables {
     ///
     /// # Errors
     /// If this version does not know an option.
-    pub(crate) fn apply<'a>(
+    pub fn apply<'a>(
         &'a self,
         config: &mut Table,
         files: &mut BTreeMap<String, &'a str>,

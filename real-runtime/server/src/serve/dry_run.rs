@@ -3,9 +3,9 @@
 use super::probe_net::ProbeNet;
 use super::runtime;
 use super::startup::{Mode, Prepared, prepare};
-use crate::commands::members::OperatorClient;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
+use quorate_admin::admin_client::OperatorClient;
 use quorate_common::config::Config;
 use quorate_common::error::Failure;
 use quorate_node::auth::Passwords;
@@ -24,24 +24,24 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The result of a successful dry run.
 #[derive(Debug, Default)]
-pub(crate) struct DryRunReport {
+pub struct DryRunReport {
     /// How many users the password file has, if there is one.
-    pub(crate) users: Option<usize>,
+    pub users: Option<usize>,
     /// Whether a running node holds the data directory, in which case the log was not read.
-    pub(crate) is_running: bool,
+    pub is_running: bool,
     /// Whether startup would wait for an address that the host does not have.
-    pub(crate) lacks_address: bool,
+    pub lacks_address: bool,
     /// The members and their replicas, if this node knows them.
-    pub(crate) directory: Option<Directory>,
+    pub directory: Option<Directory>,
     /// The warnings that startup would log.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Performs all startup steps for `config` that precede the first disk write.
 ///
 /// # Errors
 /// The failure that would abort startup, or the first error that it would log.
-pub(crate) fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
+pub fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
     let (sender, logged) = channel();
     let subscriber = tracing_subscriber::registry().with(Collector(sender));
     let runtime = runtime(config)?;

@@ -1,20 +1,19 @@
 //! The standard campaigns, which are part of `cargo test`. They test the broker alone, as a member
 //! of a cluster, and in every other architecture.
 //!
-//! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets, they run
+//! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, as in `ci/full`, they run
 //! 13,700, and also check that every fault has occurred, and that enough runs reach every coverage point,
 //! marker and buggify point.
 //! Each checker must also have judged enough cases of each kind.
 
-use crate::deadline::{self, is_complete};
-use crate::length::{is_full, short_or_full};
 use chaos_scenarios::check::architectures;
-use chaos_scenarios::check::trial::Ending;
+use chaos_scenarios::check::trial::{Ending, Trial};
 use chaos_scenarios::check::{cases, pairs, situations};
 use chaos_scenarios::explain::account;
 use chaos_scenarios::generate::families;
 use chaos_scenarios::run::campaign::{self, Summary, Task};
 use chaos_scenarios::run::mutation;
+use quorate_testbed::length::{is_full, short_or_full};
 use sim::scenario::FaultKind;
 use std::fs;
 use std::io::{self, Write as _};
@@ -22,11 +21,15 @@ use std::num::NonZeroUsize;
 use std::os::unix::process::parent_id;
 use std::path::Path;
 
+/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[test]
 fn single_node() {
     let tasks = campaign::tasks(0, short_or_full(1_850, 2_000), None);
     let summary = run("single node", &tasks);
-    if is_full() && is_complete(&summary, &tasks) {
+    if is_full() {
         assert_reach(&summary, |_| true);
     }
 }
@@ -53,8 +56,6 @@ fn cluster() {
     let summary = run("cluster", &tasks);
     if is_full() {
         assert_pairs(&summary);
-    }
-    if is_full() && is_complete(&summary, &tasks) {
         assert_reach(&summary, |_| true);
         let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
         let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !injected(name)).collect();
@@ -95,7 +96,7 @@ fn other_architectures() {
     for architecture in ["flooding", "flooding-memory", "routes", "routes-refusing", "single-log", "tree"] {
         let tasks = campaign::tasks_of_architecture(architecture, 0, short_or_full(150, 1_000));
         let summary = run(architecture, &tasks);
-        if is_full() && is_complete(&summary, &tasks) {
+        if is_full() {
             // Require only the migration markers here. The single-node and cluster campaigns cover the
             // others.
             assert_reach(&summary, |name| architecture == "routes" && name.contains("migration-"));
@@ -143,11 +144,10 @@ fn assert_pairs(summary: &Summary) {
 fn run(name: &str, tasks: &[Task]) -> Summary {
     let mut done = 0;
     let perform = |task: &Task| account::run(task.story, task.seed, None);
-    let summary = deadline::run(name, tasks, jobs(), perform, |trial| {
+    let summary = campaign::run_by(tasks, jobs(), perform, |trial| {
         done += 1;
         if trial.ending() != Ending::Holds {
-            writeln!(io::stderr(), "failed: chaos replay {} {}", trial.story, trial.seed)
-                .expect("stderr is open");
+            writeln!(io::stderr(), "failed: {}", replay_command(trial)).expect("stderr is open");
         }
         if done % 100 == 0 || done == tasks.len() {
             // The test harness captures `eprintln!`, but not direct writes.
@@ -181,7 +181,12 @@ fn failures(summary: &Summary) -> String {
         let crash = trial.crash.clone().map(|words| format!("the broker crashed: {words}"));
         let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.because));
         let what = crash.or(broken).unwrap_or_default();
-        format!("target/debug/chaos replay {} {}\n    {what}", trial.story, trial.seed)
+        format!("{}\n    {what}", replay_command(trial))
     });
     lines.chain(summary.latency_violation()).collect::<Vec<_>>().join("\n")
+}
+
+/// `cargo test` has built this program already, and the command rebuilds it after a fix.
+fn replay_command(trial: &Trial) -> String {
+    format!("cargo run --bin chaos -- replay {} {}", trial.story, trial.seed)
 }

@@ -20,7 +20,7 @@ const PLACEHOLDER: Address = Address::Number(SocketAddr::new(IpAddr::V4(Ipv4Addr
 
 /// The listeners of the member that accepts an invitation.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct InheritedListeners {
+pub struct InheritedListeners {
     /// Each table, with the contents of its `client_ca`.
     tables: Vec<(ListenerOptions, Option<String>)>,
     /// The member's addresses in the cluster.
@@ -54,12 +54,7 @@ impl InheritedListeners {
 
     /// Adds the tables to the `config` of the new member at `host`, and their CAs to `files`, which maps
     /// names to contents. A CA that is already among the files is not stored twice.
-    pub(crate) fn apply<'a>(
-        &'a self,
-        config: &mut Table,
-        host: &Host,
-        files: &mut BTreeMap<String, &'a str>,
-    ) {
+    pub fn apply<'a>(&'a self, config: &mut Table, host: &Host, files: &mut BTreeMap<String, &'a str>) {
         let mut tables = Vec::new();
         for (number, (table, ca)) in (1..).zip(&self.tables) {
             let client_ca = ca.as_deref().map(|ca| {
@@ -86,7 +81,7 @@ impl InheritedListeners {
     }
 
     /// The options that the operator of the new member at `host` has to complete.
-    pub(crate) fn warnings(&self, host: &Host) -> Vec<String> {
+    pub fn warnings(&self, host: &Host) -> Vec<String> {
         let mut warnings = Vec::new();
         for (number, (table, _)) in (1..).zip(&self.tables) {
             for address in table.listen.iter().filter(|address| self.translate(address, host).is_none()) {

@@ -18,12 +18,11 @@ mod startup;
 mod table_reload;
 mod writable;
 
-pub(super) use args::Options;
 pub use args::ServeArgs;
-pub(super) use dry_run::{DryRunReport, dry_run};
+pub use dry_run::{DryRunReport, dry_run};
 
-use crate::commands::output::{self, print_line};
-use crate::commands::runtime::{signals_failure, start_failure};
+use crate::output::{self, print_line};
+use crate::runtime::{signals_failure, start_failure};
 use broker_core::ids::NodeId;
 use config_reload::OptionValues;
 use futures_util::future::LocalBoxFuture;
@@ -72,11 +71,6 @@ const SERVING: &str = "serving clients";
 const LOOKUPS_MAX: usize = 64;
 
 const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    run(&ServeArgs::from_options(options))
-}
 
 /// Serves until SIGINT or SIGTERM arrives or, with `--until-stdin-ends`, until standard input is
 /// closed.

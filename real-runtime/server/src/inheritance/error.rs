@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// The error returned when the secrets and settings for a joining node (the join bundle) cannot be
 /// collected or decoded.
 #[derive(Debug)]
-pub(crate) enum BundleError {
+pub enum BundleError {
     /// A file cannot be read, or its content is malformed.
     Read {
         path: PathBuf,

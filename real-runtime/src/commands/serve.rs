@@ -1,0 +1,42 @@
+//! The command line of `quorate serve`. The crate `quorate-server` runs the node.
+
+use clap::Args;
+use quorate_common::address::Address;
+use quorate_common::error::Failure;
+use quorate_server::serve::{ServeArgs, run};
+use std::path::PathBuf;
+
+/// Serve MQTT, standalone or as a cluster member
+#[derive(Args)]
+pub(crate) struct Options {
+    /// The configuration file
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Listen on this address instead of the configured ones; can be repeated
+    #[arg(long, value_name = "ADDR:PORT")]
+    listen: Vec<Address>,
+    /// Use this data directory instead of the configured one
+    #[arg(long, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Stop at EOF on standard input, so that this process does not outlive its parent
+    #[arg(long)]
+    until_stdin_ends: bool,
+}
+
+impl Options {
+    pub(crate) fn to_args(&self) -> ServeArgs {
+        let listen = || self.listen.iter();
+        ServeArgs {
+            config: self.config.clone(),
+            listen: listen().filter_map(Address::socket_addr).collect(),
+            listen_names: listen().filter(|address| address.socket_addr().is_none()).cloned().collect(),
+            data: self.data.clone(),
+            until_stdin_ends: self.until_stdin_ends,
+        }
+    }
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    run(&options.to_args())
+}
