@@ -1,7 +1,7 @@
 //! `sometimes` assertions: coverage points (*situations*) that a campaign must reach, because its success
 //! says nothing about a path that no run takes.
 //!
-//! The full campaigns in CI fail if fewer runs than `minimum_runs` reach a situation. Situations are
+//! The full campaigns fail if fewer runs than `minimum_runs` reach a situation. Situations are
 //! either derived from the history, or are markers and buggify points of the core.
 
 mod cluster;

@@ -1,6 +1,6 @@
 //! Builds histories by hand, for tests. Each call adds the next records, a millisecond apart.
 
-use crate::checkers::{ALL, Verdict, Violation};
+use crate::checkers::{ALL, Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{ConnId, NodeId};
@@ -50,31 +50,30 @@ impl HistoryBuilder {
         HistoryBuilder { scenario: Scenario::cluster("tale", 0, 3, 4, 3), ..HistoryBuilder::new() }
     }
 
-    /// The verdict of the checker with this number on the history so far.
-    pub(crate) fn verdict(&self, number: u8) -> Verdict {
-        let checker = ALL.iter().find(|checker| checker.number == number).expect("a known number");
+    /// The verdict of `checker` on the history so far.
+    pub(crate) fn verdict(&self, checker: Checker) -> Verdict {
         (checker.check)(&Model::new(&self.scenario, &self.history))
     }
 
-    /// Runs the checker with this number and returns its violation. Panics if it finds none.
-    pub(crate) fn violation(&self, number: u8) -> Violation {
-        match self.verdict(number) {
+    /// Runs `checker` and returns its violation. Panics if it finds none.
+    pub(crate) fn violation(&self, checker: Checker) -> Violation {
+        match self.verdict(checker) {
             Verdict::Violated(because) => because,
-            other => panic!("checker {number} says {other:?}"),
+            other => panic!("{} says {other:?}", checker.name),
         }
     }
 
-    /// Asserts that the checkers with these numbers hold.
-    pub(crate) fn holds(&self, numbers: &[u8]) {
-        for number in numbers {
-            assert_eq!(self.verdict(*number), Verdict::Holds, "checker {number}");
+    /// Asserts that each of `checkers` holds.
+    pub(crate) fn holds(&self, checkers: &[Checker]) {
+        for checker in checkers {
+            assert_eq!(self.verdict(*checker), Verdict::Holds, "{}", checker.name);
         }
     }
 
     /// Asserts that no checker finds a violation.
     pub(crate) fn is_fine(&self) {
         for checker in ALL {
-            let verdict = self.verdict(checker.number);
+            let verdict = self.verdict(*checker);
             assert!(verdict.violation().is_none(), "{}: {verdict:?}", checker.name);
         }
     }

@@ -33,7 +33,7 @@ fn trial(violated: &[(u8, &str, usize)]) -> Trial {
 
 #[test]
 fn the_root_cause_comes_before_its_consequences() {
-    let (lost, order, resume, state) = (1, 15, 19, number("ReplicasAgree"));
+    let [lost, order, resume, state] = ["AckOwned", "Order", "Resume", "ReplicasAgree"].map(number);
     let mut trial =
         trial(&[(lost, "", 3), (order, "", 9), (resume, "", 7), (CONVERGES, "", 1), (state, "", 20)]);
     trial.crash = Some("a panic".to_owned());

@@ -1,6 +1,12 @@
 //! Histories with administrative commands, for their own checkers and for those that the commands affect.
 
+use crate::checkers::admin::{ADMIN_ANSWERED, ADMIN_EFFECTIVE, LISTING_TRUE};
+use crate::checkers::causes::CLOSE_JUSTIFIED;
+use crate::checkers::client::sessions::{RESUME, SESSION_PRESENT_TRUE};
+use crate::checkers::client::wills::WILL_SENT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+use crate::checkers::messages::UNALTERED;
+use crate::checkers::retained::RETAINED_LATEST;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::admin::AdminError;
 use sim::history::{AdminEvent, ClientNo, Closer, Connect, Disconnect, FaultId, Packet, Publish, Tag, What};
@@ -38,12 +44,12 @@ fn a_deletion_ends_only_its_own_session_and_only_if_it_took_effect() {
     // The result, whether alice's session is the target and is resumed, and the checker that objects.
     let cases = [
         (Ok(1), true, false, None),
-        (Ok(1), true, true, Some(20)),
-        (Ok(0), true, true, Some(20)),
-        (Ok(1), false, false, Some(19)),
+        (Ok(1), true, true, Some(SESSION_PRESENT_TRUE)),
+        (Ok(0), true, true, Some(SESSION_PRESENT_TRUE)),
+        (Ok(1), false, false, Some(RESUME)),
         (Err(AdminError::Undecided), true, false, None),
         (Err(AdminError::Undecided), true, true, None),
-        (Err(AdminError::DiskFull), true, false, Some(19)),
+        (Err(AdminError::DiskFull), true, false, Some(RESUME)),
     ];
     for (result, is_target, is_resumed, violated) in cases {
         let (mut run, alice, bob) = start();
@@ -51,8 +57,8 @@ fn a_deletion_ends_only_its_own_session_and_only_if_it_took_effect() {
         execute(&mut run, AdminCommand::DeleteSession(if is_target { alice } else { bob }), result);
         run.join_as(alice, run.connect_of(alice), is_resumed);
         match violated {
-            Some(number) => assert_eq!(run.violation(number).client, Some(alice)),
-            None => run.holds(&[19, 20]),
+            Some(checker) => assert_eq!(run.violation(checker).client, Some(alice)),
+            None => run.holds(&[RESUME, SESSION_PRESENT_TRUE]),
         }
     }
 }
@@ -67,7 +73,7 @@ fn a_deletion_closes_the_connection_and_publishes_a_delayed_will() {
         run.join_as(alice, Connect { will: Some(will), ..run.connect_of(alice) }, true);
         execute(&mut run, AdminCommand::DeleteSession(alice), Ok(1));
         run.push(What::End { restless: Vec::new() });
-        assert!(run.violation(91).what.contains("stayed open"));
+        assert!(run.violation(ADMIN_EFFECTIVE).what.contains("stayed open"));
         run.history.records.pop();
         dismiss(&mut run, alice, 0x8E);
         run.join_as(alice, run.connect_of(alice), false);
@@ -75,8 +81,8 @@ fn a_deletion_closes_the_connection_and_publishes_a_delayed_will() {
             run.takes(bob, tag, 1);
         }
         run.ends();
-        run.holds(&[52, 91]);
-        assert_eq!(run.verdict(29).violation().is_none(), is_correct);
+        run.holds(&[CLOSE_JUSTIFIED, ADMIN_EFFECTIVE]);
+        assert_eq!(run.verdict(WILL_SENT).violation().is_none(), is_correct);
     }
 }
 
@@ -90,19 +96,19 @@ fn a_kick_closes_only_its_connection_with_its_reason_code() {
     };
     let (mut run, alice, bob) = kick();
     dismiss(&mut run, alice, 0x98);
-    run.holds(&[52, 91]);
+    run.holds(&[CLOSE_JUSTIFIED, ADMIN_EFFECTIVE]);
     dismiss(&mut run, bob, 0x98);
-    assert_eq!(run.violation(52).client, Some(bob));
+    assert_eq!(run.violation(CLOSE_JUSTIFIED).client, Some(bob));
 
     let (mut run, alice, _) = kick();
     dismiss(&mut run, alice, 0x8E);
-    assert!(run.violation(91).what.contains("ended with 0x8E"));
+    assert!(run.violation(ADMIN_EFFECTIVE).what.contains("ended with 0x8E"));
 
     let (mut run, alice, _) = kick();
     run.says(alice, "a", QOS1);
-    assert!(run.violation(91).what.contains("answered a later request"));
+    assert!(run.violation(ADMIN_EFFECTIVE).what.contains("answered a later request"));
     run.ends();
-    assert!(run.violation(91).what.contains("stayed open"));
+    assert!(run.violation(ADMIN_EFFECTIVE).what.contains("stayed open"));
 }
 
 #[test]
@@ -116,7 +122,7 @@ fn a_kick_publishes_the_will_but_a_ban_need_not() {
         record(&mut run, AdminEvent::Closed { conn, reason });
         dismiss(&mut run, alice, reason);
         run.ends();
-        assert_eq!(run.verdict(29).violation().is_some(), reason == 0x98);
+        assert_eq!(run.verdict(WILL_SENT).violation().is_some(), reason == 0x98);
     }
 }
 
@@ -132,7 +138,7 @@ fn a_redirect_waits_for_the_acknowledgements() {
             run.acknowledged(alice, tag);
         }
         dismiss(&mut run, alice, 0x9C);
-        assert_eq!(run.verdict(91).violation().is_none(), is_acknowledged);
+        assert_eq!(run.verdict(ADMIN_EFFECTIVE).violation().is_none(), is_acknowledged);
     }
 }
 
@@ -150,8 +156,8 @@ fn the_operators_message_arrives_once_unless_it_was_refused() {
             run.takes_as(alice, Publish { topic: "a".into(), payload, qos: QOS1, id, ..Publish::default() });
         }
         run.ends();
-        run.holds(&[76]);
-        assert_eq!(run.verdict(91).violation().is_none(), holds);
+        run.holds(&[UNALTERED]);
+        assert_eq!(run.verdict(ADMIN_EFFECTIVE).violation().is_none(), holds);
     }
 }
 
@@ -166,7 +172,7 @@ fn a_deleted_retained_message_is_not_sent_but_another_one_is() {
             run.takes_as(bob, Publish { retain: true, ..run.copy(tag, 1) });
         }
         run.ends();
-        assert_eq!(run.verdict(27).violation().is_none(), is_sent == (deleted == "b"));
+        assert_eq!(run.verdict(RETAINED_LATEST).violation().is_none(), is_sent == (deleted == "b"));
     }
 }
 
@@ -174,15 +180,15 @@ fn a_deleted_retained_message_is_not_sent_but_another_one_is() {
 fn a_healthy_node_answers_at_once_and_without_an_error() {
     let (mut run, alice, _) = start();
     execute(&mut run, AdminCommand::DeleteSession(alice), Ok(1));
-    run.holds(&[90]);
+    run.holds(&[ADMIN_ANSWERED]);
     run.history.records.pop();
     run.ends();
-    assert!(run.violation(90).what.contains("had no answer"));
+    assert!(run.violation(ADMIN_ANSWERED).what.contains("had no answer"));
 
     for error in [AdminError::Undecided, AdminError::DiskFull, AdminError::NotUpgraded] {
         let (mut run, alice, _) = start();
         execute(&mut run, AdminCommand::DeleteSession(alice), Err(error));
-        assert!(run.violation(90).what.contains("without a cause"));
+        assert!(run.violation(ADMIN_ANSWERED).what.contains("without a cause"));
     }
 }
 
@@ -206,8 +212,8 @@ fn a_listing_has_exactly_the_established_state() {
         );
         run.says(alice, "b", QOS1);
         match wrong {
-            "" => run.holds(&[92]),
-            _ => assert!(run.violation(92).what.contains(wrong), "{wrong}"),
+            "" => run.holds(&[LISTING_TRUE]),
+            _ => assert!(run.violation(LISTING_TRUE).what.contains(wrong), "{wrong}"),
         }
     }
 }

@@ -67,10 +67,10 @@ fn each_wrong_copy_is_found() {
         let tag = builder.publishes_with(local, publish);
         let mut copy = Publish { topic: "north/up/a".into(), qos: QOS1, ..builder.copy(tag, 1) };
         builder.takes_as(remote, copy.clone());
-        builder.holds(&[BRIDGE_MAPPING.number]);
+        builder.holds(&[BRIDGE_MAPPING]);
         alter(&mut copy);
         builder.got(remote, Packet::Publish(copy));
-        assert_eq!(builder.violation(BRIDGE_MAPPING.number).client, Some(remote));
+        assert_eq!(builder.violation(BRIDGE_MAPPING).client, Some(remote));
     }
 }
 
@@ -79,9 +79,9 @@ fn a_topic_without_a_rule_is_neither_owed_nor_allowed() {
     let (mut builder, local, remote) = sites();
     let tag = builder.says(local, "private", QOS1);
     builder.ends();
-    builder.holds(&[ACK_OWNED.number]);
+    builder.holds(&[ACK_OWNED]);
     builder.takes_as(remote, Publish { topic: "north/private".into(), ..builder.copy(tag, 1) });
-    assert_eq!(builder.violation(BRIDGE_MAPPING.number).message, Some(tag));
+    assert_eq!(builder.violation(BRIDGE_MAPPING).message, Some(tag));
 }
 
 #[test]
@@ -94,14 +94,14 @@ fn a_dead_letter_needs_a_cause_and_is_owed_once_it_is_resent() {
         }
         dead_letter(&mut builder, tag, fate);
         builder.ends();
-        builder.holds(&[ACK_OWNED.number]);
-        assert_eq!(builder.verdict(DEAD_LETTER_JUSTIFIED.number).violation().is_none(), is_narrowed);
+        builder.holds(&[ACK_OWNED]);
+        assert_eq!(builder.verdict(DEAD_LETTER_JUSTIFIED).violation().is_none(), is_narrowed);
     }
     let (mut builder, local, _) = sites();
     let tag = builder.says(local, "up/a", QOS1);
     dead_letter(&mut builder, tag, DeadLetterFate::Resent);
     builder.ends();
-    assert_eq!(builder.violation(ACK_OWNED.number).message, Some(tag));
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(tag));
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn only_a_rejection_before_the_delivery_excuses_the_order() {
         builder.wait_ms(100);
         builder.fault(narrow, 10);
         builder.ends();
-        assert_eq!(builder.verdict(ORDER.number).violation().is_none(), is_narrowed_first);
+        assert_eq!(builder.verdict(ORDER).violation().is_none(), is_narrowed_first);
     }
 }
 
@@ -133,7 +133,7 @@ fn both_sites_must_retain_the_latest_message() {
         let payloads = values
             .map(|value| value.map(|index: usize| String::from_utf8_lossy(&tags[index].payload(0)).into()));
         ends_with_retained(&mut builder, ["up/a", "north/up/a"], payloads);
-        let holds = builder.verdict(BRIDGE_RETAINED.number).violation().is_none();
+        let holds = builder.verdict(BRIDGE_RETAINED).violation().is_none();
         assert_eq!(holds, values == [Some(1); 2], "{values:?}");
     }
 }
@@ -152,7 +152,7 @@ fn the_state_topics_follow_the_connection() {
         }
         connects(&mut builder);
         ends_with_retained(&mut builder, STATES, states.map(|state| Some(state.into())));
-        let holds = builder.verdict(BRIDGE_STATE.number).violation().is_none();
+        let holds = builder.verdict(BRIDGE_STATE).violation().is_none();
         assert_eq!(holds, is_reported && states == ["1"; 2], "{is_reported} {states:?}");
     }
 }

@@ -6,6 +6,9 @@ mod levels;
 mod reports;
 mod takeovers;
 
+use crate::checkers::Checker;
+use crate::checkers::causes::{CLOSE_JUSTIFIED, NACK_JUSTIFIED, NODE_FAILURE_JUSTIFIED, REFUSAL_JUSTIFIED};
+use crate::checkers::delivery::NO_SILENT_DROP;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, ShardId};
@@ -16,12 +19,6 @@ use sim::history::{
     Unsubscribe, Version, What,
 };
 use sim::scenario::{AccessList, ClientSpec, FaultKind, Threshold};
-
-const DROPS: u8 = 2;
-const REFUSALS: u8 = super::REFUSAL_JUSTIFIED.number;
-const NACKS: u8 = super::NACK_JUSTIFIED.number;
-const CLOSES: u8 = super::CLOSE_JUSTIFIED.number;
-const NODES: u8 = super::NODE_FAILURE_JUSTIFIED.number;
 
 const NODE: NodeId = NodeId(1);
 
@@ -44,7 +41,7 @@ fn cluster() -> HistoryBuilder {
     started(HistoryBuilder::of_cluster())
 }
 
-fn holds(run: &HistoryBuilder, checker: u8) -> bool {
+fn holds(run: &HistoryBuilder, checker: Checker) -> bool {
     run.verdict(checker).violation().is_none()
 }
 
@@ -80,14 +77,14 @@ fn no_reason_code_is_justified_on_a_healthy_broker() {
             answer_publish(&mut run, client, true, reason);
             disconnect(&mut run, client, reason);
             assert_eq!(
-                [REFUSALS, NACKS, CLOSES].map(|checker| holds(&run, checker)),
+                [REFUSAL_JUSTIFIED, NACK_JUSTIFIED, CLOSE_JUSTIFIED].map(|checker| holds(&run, checker)),
                 [false; 3],
                 "{reason:#x}"
             );
             let mut run = new_run();
             let client = run.durable("client");
             answer_subscribe(&mut run, client, reason);
-            assert!(!holds(&run, NACKS), "{reason:#x}");
+            assert!(!holds(&run, NACK_JUSTIFIED), "{reason:#x}");
         }
     }
 }
@@ -103,7 +100,7 @@ fn a_closed_connection_does_not_count_against_the_limit() {
             }
             run.wait_ms(1_000);
             refuse_connect(&mut run, version, reason);
-            assert_eq!(holds(&run, REFUSALS), !has_left);
+            assert_eq!(holds(&run, REFUSAL_JUSTIFIED), !has_left);
         }
     }
 }
@@ -116,7 +113,7 @@ fn an_ended_session_does_not_count_against_the_limit() {
         run.leaves(first, 0);
         run.wait_ms(3_000);
         refuse_connect(&mut run, Version::V5, 0x97);
-        assert_eq!(holds(&run, REFUSALS), is_durable);
+        assert_eq!(holds(&run, REFUSAL_JUSTIFIED), is_durable);
     }
 }
 
@@ -127,7 +124,7 @@ fn a_drain_justifies_redirects_only_until_it_has_ended() {
         run.fault(FaultKind::Drain { node: NODE }, 1_000);
         run.wait_ms(after_ms);
         refuse_connect(&mut run, Version::V5, 0x9C);
-        assert_eq!(holds(&run, REFUSALS), is_justified);
+        assert_eq!(holds(&run, REFUSAL_JUSTIFIED), is_justified);
     }
 }
 
@@ -141,7 +138,7 @@ fn a_full_disk_justifies_refusals_only_until_it_has_space() {
         run.wait_ms(after_ms);
         answer_publish(&mut run, client, false, 0x97);
         run.push(What::Broker { node: NODE, event: Event::NoRoom });
-        assert_eq!([holds(&run, NACKS), holds(&run, NODES)], [is_justified; 2]);
+        assert_eq!([holds(&run, NACK_JUSTIFIED), holds(&run, NODE_FAILURE_JUSTIFIED)], [is_justified; 2]);
     }
 }
 
@@ -153,7 +150,7 @@ fn a_full_disk_justifies_no_refusal_while_the_preallocated_space_suffices() {
         run.push(What::DiskSpace { node: NODE, bytes });
         run.fault(FaultKind::DiskFull { node: NODE }, 1_000);
         answer_publish(&mut run, client, false, 0x97);
-        assert_eq!(holds(&run, NACKS), is_justified);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), is_justified);
     }
 }
 
@@ -171,12 +168,12 @@ fn memory_pressure_justifies_refusals_only_while_it_lasts_and_by_its_severity() 
         };
         let (mut run, client) = pressed();
         answer_publish(&mut run, client, false, 0x97);
-        assert_eq!(holds(&run, NACKS), refuses_publish);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), refuses_publish);
         let (mut run, client) = pressed();
         answer_subscribe(&mut run, client, 0x97);
-        assert_eq!(holds(&run, NACKS), refuses_subscription);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), refuses_subscription);
         disconnect(&mut run, client, 0x97);
-        assert!(!holds(&run, CLOSES), "the client has no backlog");
+        assert!(!holds(&run, CLOSE_JUSTIFIED), "the client has no backlog");
     }
 }
 
@@ -193,7 +190,7 @@ fn a_deleted_retained_message_does_not_count_against_the_limit() {
             run.got(client, Packet::PubAck(Ack::ok(2)));
         }
         answer_publish(&mut run, client, true, 0x97);
-        assert_eq!(holds(&run, NACKS), !is_deleted);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), !is_deleted);
     }
 }
 
@@ -206,7 +203,7 @@ fn a_replacement_does_not_count_against_the_retained_limit() {
     // acknowledged.
     run.publishes_with(client, Publish { topic: "other".into(), retain: true, ..Publish::default() });
     answer_publish(&mut run, client, true, 0x97);
-    assert!(!holds(&run, NACKS));
+    assert!(!holds(&run, NACK_JUSTIFIED));
 }
 
 #[test]
@@ -219,7 +216,7 @@ fn a_removed_subscription_does_not_count_against_the_limit() {
             run.unsubscribes(client, "other");
         }
         answer_subscribe(&mut run, client, 0x97);
-        assert_eq!(holds(&run, NACKS), !is_removed);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), !is_removed);
     }
 }
 
@@ -234,7 +231,7 @@ fn a_replaced_access_list_denies_nothing() {
         answer_publish(&mut run, client, false, 0x87);
         let message = run.publishes(client, "t", QOS0, 0);
         run.drops(client, message, DropReason::NotAuthorized);
-        assert_eq!([holds(&run, NACKS), holds(&run, DROPS)], [!is_replaced; 2]);
+        assert_eq!([holds(&run, NACK_JUSTIFIED), holds(&run, NO_SILENT_DROP)], [!is_replaced; 2]);
     }
 }
 
@@ -244,7 +241,7 @@ fn a_subscription_is_granted_the_requested_qos() {
         let mut run = single_node(Limits::default());
         let client = run.durable("client");
         answer_subscribe(&mut run, client, granted);
-        assert_eq!(holds(&run, NACKS), granted == 2);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), granted == 2);
     }
 }
 
@@ -260,11 +257,11 @@ fn an_existing_subscription_is_not_reported_as_missing() {
         let (mut run, client) = subscribed();
         answer_publish(&mut run, client, false, 0x10);
         run.ends();
-        assert_eq!(holds(&run, NACKS), filter != "t");
+        assert_eq!(holds(&run, NACK_JUSTIFIED), filter != "t");
         let (mut run, client) = subscribed();
         run.sends(client, Packet::Unsubscribe(Unsubscribe { id: 5, filters: vec!["t".into()] }));
         run.got(client, Packet::UnsubAck(Granted { id: 5, reasons: vec![0x11] }));
-        assert_eq!(holds(&run, NACKS), filter != "t");
+        assert_eq!(holds(&run, NACK_JUSTIFIED), filter != "t");
     }
 }
 
@@ -282,7 +279,7 @@ fn a_packet_identifier_is_known_until_its_first_pubrel() {
         run.join(client);
         run.sends(client, Packet::PubRel(Ack::ok(3)));
         run.got(client, Packet::PubComp(Ack { id: 3, reason: 0x92 }));
-        assert_eq!(holds(&run, NACKS), was_released);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), was_released);
     }
 }
 
@@ -295,7 +292,7 @@ fn a_negative_pubrel_requires_an_unsolicited_pubrec() {
         run.hears(client, message, 3);
         run.sends(client, Packet::PubRec(Ack::ok(id)));
         run.got(client, Packet::PubRel(Ack { id, reason: 0x92 }));
-        assert_eq!(holds(&run, NACKS), id != 3);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), id != 3);
     }
 }
 
@@ -310,7 +307,7 @@ fn an_answered_publish_does_not_count_against_receive_maximum() {
         }
         run.publishes(client, "t", QOS1, 2);
         disconnect(&mut run, client, 0x93);
-        assert_eq!(holds(&run, CLOSES), !is_answered);
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), !is_answered);
     }
 }
 
@@ -324,7 +321,7 @@ fn a_close_in_mqtt_3_needs_a_cause_too() {
         run.sends(client, Packet::PingReq);
         run.wait_ms(silent_ms);
         run.closes(client, Closer::Broker);
-        assert_eq!(holds(&run, CLOSES), is_justified);
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified);
     }
 }
 
@@ -335,9 +332,9 @@ fn only_a_later_connect_takes_a_session_over() {
     let old = run.conn(client);
     run.join(client);
     run.got_on(client, old, Packet::Disconnect(Disconnect { reason: 0x8E, session_expiry_s: None }));
-    assert!(holds(&run, CLOSES));
+    assert!(holds(&run, CLOSE_JUSTIFIED));
     disconnect(&mut run, client, 0x8E);
-    assert!(!holds(&run, CLOSES));
+    assert!(!holds(&run, CLOSE_JUSTIFIED));
 }
 
 #[test]
@@ -358,7 +355,7 @@ fn an_abandoned_connect_explains_a_takeover_only_if_it_could_reach_a_leader() {
         run.push(What::Broker { node: NODE, event });
         run.join(client);
         disconnect(&mut run, client, 0x8E);
-        assert_eq!(holds(&run, CLOSES), is_linked);
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_linked);
     }
 }
 
@@ -374,7 +371,7 @@ fn an_acknowledged_resend_does_not_explain_a_close() {
         run.wait_ms(5_000);
         run.publishes_with(client, Publish { id: 2, ..publish });
         disconnect(&mut run, client, 0x89);
-        assert_eq!(holds(&run, CLOSES), is_justified);
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified);
     }
 }
 
@@ -385,7 +382,7 @@ fn one_failed_sync_explains_one_exit() {
     for is_justified in [true, false] {
         run.goes_down(NodeDown::DiskFailed("sync failed".to_owned()), &[]);
         run.starts();
-        assert_eq!(holds(&run, NODES), is_justified);
+        assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), is_justified);
     }
 }
 
@@ -398,7 +395,7 @@ fn only_the_damaged_node_refuses_its_disk_or_fences_itself() {
             let mut run = cluster();
             run.fault(FaultKind::BitRot { node: damaged, bits: 1 }, 100);
             run.push(what.clone());
-            assert_eq!(holds(&run, NODES), damaged == NODE);
+            assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), damaged == NODE);
         }
     }
 }
@@ -410,7 +407,7 @@ fn an_election_needs_a_recent_fault() {
         run.fault(FaultKind::Isolate { node: NodeId(2) }, 100);
         run.wait_ms(after_ms);
         run.push(What::Broker { node: NODE, event: Event::Leading { shard: ShardId(0), term: 5 } });
-        assert_eq!(holds(&run, NODES), is_justified);
+        assert_eq!(holds(&run, NODE_FAILURE_JUSTIFIED), is_justified);
     }
 }
 
@@ -428,7 +425,7 @@ fn an_acknowledged_message_does_not_count_against_the_queue_limit() {
         run.wait_ms(1_000);
         let second = run.says(publisher, "t", QOS1);
         run.drops(subscriber, second, DropReason::QueueFull);
-        assert_eq!(holds(&run, DROPS), !is_acknowledged);
+        assert_eq!(holds(&run, NO_SILENT_DROP), !is_acknowledged);
     }
 }
 
@@ -449,7 +446,7 @@ fn the_disk_budget_stops_no_empty_queue() {
         run.wait_ms(3_000);
         let second = run.says(publisher, "t", QOS1);
         run.drops(subscriber, second, DropReason::QueueFull);
-        assert_eq!(holds(&run, DROPS), !is_empty);
+        assert_eq!(holds(&run, NO_SILENT_DROP), !is_empty);
     }
 }
 
@@ -466,7 +463,7 @@ fn the_disk_budget_stops_a_short_queue_only_if_little_space_is_left() {
         run.hears(subscriber, first, 1);
         let second = run.says(publisher, "t", QOS1);
         run.drops(subscriber, second, DropReason::QueueFull);
-        assert_eq!(holds(&run, DROPS), is_justified);
+        assert_eq!(holds(&run, NO_SILENT_DROP), is_justified);
     }
 }
 
@@ -483,7 +480,7 @@ fn an_earlier_clean_start_does_not_end_the_session_again() {
             run.join_as(subscriber, clean_start, false);
         }
         run.drops(subscriber, message, DropReason::SessionEnded);
-        assert_eq!(holds(&run, DROPS), starts_again);
+        assert_eq!(holds(&run, NO_SILENT_DROP), starts_again);
     }
 }
 
@@ -497,7 +494,7 @@ fn a_message_that_fits_is_not_too_large_or_too_slow() {
             run.subscribes(client, "t", QOS0);
             let message = run.says(client, "t", QOS0);
             run.drops(client, message, reason);
-            assert_eq!(holds(&run, DROPS), is_justified, "{reason:?}");
+            assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{reason:?}");
         }
     }
 }
@@ -517,7 +514,7 @@ fn each_matching_filter_adds_its_subscription_identifier_to_the_packet() {
         }
         let message = run.says(client, "a/b", QOS1);
         run.drops(client, message, DropReason::PacketTooLarge);
-        assert_eq!(holds(&run, DROPS), is_justified, "{filters:?} as {id}");
+        assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{filters:?} as {id}");
     }
 }
 
@@ -536,6 +533,6 @@ fn each_filter_of_a_clean_session_adds_the_retained_messages_to_the_hub_queue() 
         let event =
             Event::Dropped { client_id: None, topic: "a/b".into(), payload, reason: DropReason::QueueFull };
         run.push(What::Broker { node: NODE, event });
-        assert_eq!(holds(&run, DROPS), is_justified, "{count} filters, clean: {is_clean}");
+        assert_eq!(holds(&run, NO_SILENT_DROP), is_justified, "{count} filters, clean: {is_clean}");
     }
 }

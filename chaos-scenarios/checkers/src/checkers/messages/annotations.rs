@@ -205,12 +205,12 @@ mod tests {
 
     #[test]
     fn a_queued_reading_with_its_time_holds() {
-        history(Some(&[0])).holds(&[ARRIVAL_TIME.number, QOS0_QUEUED.number]);
+        history(Some(&[0])).holds(&[ARRIVAL_TIME, QOS0_QUEUED]);
     }
 
     #[test]
     fn a_lost_reading_is_found() {
-        assert!(history(None).violation(QOS0_QUEUED.number).what.contains("'recorder'"));
+        assert!(history(None).violation(QOS0_QUEUED).what.contains("'recorder'"));
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
             (&[1], " and "),
         ];
         for (errors_ms, expected) in cases {
-            let what = history(Some(errors_ms)).violation(ARRIVAL_TIME.number).what;
+            let what = history(Some(errors_ms)).violation(ARRIVAL_TIME).what;
             assert!(what.contains(expected), "{what}");
         }
     }

@@ -120,6 +120,7 @@ fn shard_change(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) 
 #[cfg(test)]
 mod tests {
     use super::add_context;
+    use crate::checkers::delivery::ACK_OWNED;
     use crate::checkers::history_builder::{HistoryBuilder, QOS1};
     use crate::model::Model;
     use broker_core::event::Event;
@@ -139,7 +140,7 @@ mod tests {
         run.acknowledged(alice, lost);
         run.join(bob);
         run.ends();
-        let mut violation = run.violation(1);
+        let mut violation = run.violation(ACK_OWNED);
         add_context(&Model::new(&run.scenario, &run.history), &mut violation);
         let connack = run
             .history

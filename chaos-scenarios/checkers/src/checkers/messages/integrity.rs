@@ -131,11 +131,11 @@ mod tests {
             let payload = builder.says(alice, "a", QOS0).payload(0);
             let mut publish = Publish { topic: "a".into(), payload, ..Publish::default() };
             builder.got(bob, Packet::Publish(publish.clone()));
-            builder.holds(&[UNALTERED.number]);
+            builder.holds(&[UNALTERED]);
             alter(&mut publish);
             let has_property = !publish.user_properties.is_empty();
             builder.got(bob, Packet::Publish(publish));
-            let violation = builder.violation(UNALTERED.number);
+            let violation = builder.violation(UNALTERED);
             assert_eq!(violation.client, Some(bob));
             assert_eq!(violation.what.contains(r#"the property "k" = "v""#), has_property);
         }
@@ -150,9 +150,9 @@ mod tests {
         let mut message = connect.will_message().unwrap();
         builder.join_as(alice, connect, true);
         builder.got(bob, Packet::Publish(message.clone()));
-        builder.holds(&[UNALTERED.number]);
+        builder.holds(&[UNALTERED]);
         message.user_properties.pop().unwrap();
         builder.got(bob, Packet::Publish(message));
-        assert_eq!(builder.violation(UNALTERED.number).client, Some(bob));
+        assert_eq!(builder.violation(UNALTERED).client, Some(bob));
     }
 }

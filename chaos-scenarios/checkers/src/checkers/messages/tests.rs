@@ -3,12 +3,11 @@
 
 use super::{NO_EXTRA_DELIVERY, NO_GAP};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
+use crate::checkers::retained::RETAINED_LATEST;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
 use sim::history::{ClientNo, Closer, Disconnect, Packet, Publish, Qos, Tag, What};
 use sim::scenario::FaultKind;
-
-const RETAINED_LATEST: u8 = 27;
 
 /// A history of this broker in the simulator, with a publisher and a durable subscriber.
 fn history() -> (HistoryBuilder, ClientNo, ClientNo) {
@@ -44,7 +43,7 @@ fn reads(builder: &mut HistoryBuilder, name: &str, tag: Tag) {
 fn the_end_of_a_session_does_not_excuse_an_earlier_gap() {
     let (mut builder, skipped) = skip_one(QOS1, |_, _, _| {});
     builder.drops(ClientNo(1), skipped, DropReason::SessionEnded);
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+    assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
 }
 
 #[test]
@@ -53,7 +52,7 @@ fn a_gap_is_found_although_the_session_unsubscribes_and_never_comes_to_rest() {
         let (mut builder, skipped) = skip_one(qos, |_, _, _| {});
         builder.unsubscribes(ClientNo(1), "t");
         builder.closes(ClientNo(1), Closer::Client);
-        assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+        assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
     }
 }
 
@@ -61,20 +60,20 @@ fn a_gap_is_found_although_the_session_unsubscribes_and_never_comes_to_rest() {
 fn a_recorded_reason_or_a_changed_subscription_explains_a_gap() {
     let (builder, _) =
         skip_one(QOS1, |builder, client, tag| builder.drops(client, tag, DropReason::QueueFull));
-    builder.holds(&[NO_GAP.number]);
+    builder.holds(&[NO_GAP]);
     let (builder, _) = skip_one(QOS1, |builder, client, _| {
         builder.unsubscribes(client, "t");
         builder.subscribes(client, "t", QOS1);
     });
-    builder.holds(&[NO_GAP.number]);
+    builder.holds(&[NO_GAP]);
 }
 
 #[test]
 fn a_node_fault_explains_a_gap_only_for_qos0() {
     let pause = |builder: &mut HistoryBuilder, _, _| builder.fault(FaultKind::Pause { node: NodeId(1) }, 100);
-    skip_one(QOS0, pause).0.holds(&[NO_GAP.number]);
+    skip_one(QOS0, pause).0.holds(&[NO_GAP]);
     let (builder, skipped) = skip_one(QOS1, pause);
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+    assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
 }
 
 #[test]
@@ -90,13 +89,13 @@ fn only_messages_that_share_the_reconnect_buffer_explain_a_qos0_gap() {
     flood(&mut builder, "u");
     let later = builder.says(publisher, "t", QOS0);
     builder.takes(subscriber, later, 0);
-    builder.holds(&[NO_GAP.number]);
+    builder.holds(&[NO_GAP]);
 
     let (builder, skipped) = skip_one(QOS0, |builder, _, _| flood(builder, "u"));
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the session is not subscribed");
+    assert_eq!(builder.violation(NO_GAP).message, Some(skipped), "the session is not subscribed");
     let (mut builder, skipped) = skip_one(QOS0, |_, _, _| {});
     flood(&mut builder, "t");
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the burst comes after the delivery");
+    assert_eq!(builder.violation(NO_GAP).message, Some(skipped), "the burst comes after the delivery");
 }
 
 #[test]
@@ -109,9 +108,9 @@ fn a_second_copy_needs_a_second_sending() {
             builder.republishes(publisher, message);
         }
         builder.takes(subscriber, message, 1);
-        builder.holds(&[NO_EXTRA_DELIVERY.number]);
+        builder.holds(&[NO_EXTRA_DELIVERY]);
         builder.takes(subscriber, message, 2);
-        assert_eq!(builder.verdict(NO_EXTRA_DELIVERY.number).violation().is_none(), is_resent);
+        assert_eq!(builder.verdict(NO_EXTRA_DELIVERY).violation().is_none(), is_resent);
     }
 }
 
@@ -122,9 +121,9 @@ fn a_message_that_was_acknowledged_before_the_subscribe_is_not_live() {
     builder.subscribes(subscriber, "t", QOS1);
     builder.acknowledged(publisher, concurrent);
     builder.takes(subscriber, concurrent, 1);
-    builder.holds(&[NO_EXTRA_DELIVERY.number]);
+    builder.holds(&[NO_EXTRA_DELIVERY]);
     builder.takes(subscriber, old, 2);
-    assert_eq!(builder.violation(NO_EXTRA_DELIVERY.number).message, Some(old));
+    assert_eq!(builder.violation(NO_EXTRA_DELIVERY).message, Some(old));
 }
 
 #[test]
@@ -146,7 +145,7 @@ fn a_takeover_resends_a_message_only_if_its_puback_may_be_unread() {
             Packet::Disconnect(Disconnect { reason: 0x8e, session_expiry_s: None }),
         );
         builder.takes_as(subscriber, Publish { dup: true, ..builder.copy(message, 1) });
-        assert_eq!(builder.verdict(NO_EXTRA_DELIVERY.number).violation().is_some(), is_read);
+        assert_eq!(builder.verdict(NO_EXTRA_DELIVERY).violation().is_some(), is_read);
     }
 }
 
@@ -188,7 +187,7 @@ fn the_later_message_of_another_publisher_reveals_a_gap() {
     let other = builder.durable("other");
     let later = builder.says(other, "t", QOS1);
     builder.takes(subscriber, later, 1);
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+    assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
 }
 
 #[test]
@@ -197,5 +196,5 @@ fn a_dropped_message_does_not_hide_an_earlier_gap() {
         let dropped = builder.says(skipped.publisher, "t", QOS1);
         builder.drops(subscriber, dropped, DropReason::QueueFull);
     });
-    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped));
+    assert_eq!(builder.violation(NO_GAP).message, Some(skipped));
 }

@@ -25,7 +25,7 @@ fn a_drop_reason_is_no_excuse() {
             false => builder.drops(logger, tag, DropReason::QueueFull),
         }
         builder.ends();
-        assert_eq!(builder.verdict(OUTCOMES.number).violation().is_none(), is_delivered);
+        assert_eq!(builder.verdict(OUTCOMES).violation().is_none(), is_delivered);
     }
 }
 
@@ -46,7 +46,7 @@ fn an_ended_member_excuses_only_qos_2_from_before_its_end() {
             builder.closes(failed, Closer::Network);
         }
         builder.ends();
-        assert_eq!(builder.verdict(OUTCOMES.number).violation().is_none(), is_published_first);
+        assert_eq!(builder.verdict(OUTCOMES).violation().is_none(), is_published_first);
     }
 }
 
@@ -67,7 +67,7 @@ fn a_dead_device_must_be_shown_as_offline() {
             builder.takes(listener, offline, 2);
         }
         builder.ends();
-        let what = builder.verdict(OUTCOMES.number).violation().map(|it| it.what.clone());
+        let what = builder.verdict(OUTCOMES).violation().map(|it| it.what.clone());
         let expected = "device 'state' has died, but 'listener' shows it as online";
         assert_eq!(what.as_deref(), (!is_will_delivered).then_some(expected));
     }
@@ -79,7 +79,7 @@ fn a_client_that_keeps_trying_must_be_connected() {
     let device = builder.durable("device");
     builder.closes(device, Closer::Network);
     builder.ends_with(&[device]);
-    assert!(builder.violation(OUTCOMES.number).what.contains("keeps trying"));
+    assert!(builder.violation(OUTCOMES).what.contains("keeps trying"));
 }
 
 #[test]
@@ -97,6 +97,6 @@ fn a_will_is_owed_to_a_group() {
         }
         builder.wait_ms(2_000);
         builder.ends();
-        assert_eq!(builder.verdict(OUTCOMES.number).violation().is_none(), is_delivered);
+        assert_eq!(builder.verdict(OUTCOMES).violation().is_none(), is_delivered);
     }
 }

@@ -29,7 +29,7 @@ fn each_state_invariant_has_its_own_checker() {
             .history
             .push(Instant::ZERO, What::StateViolation(Box::new(StateViolation::new(invariant, "x"))));
         builder.ends();
-        let violated = ALL.iter().filter(|checker| builder.verdict(checker.number).violation().is_some());
+        let violated = ALL.iter().filter(|checker| builder.verdict(**checker).violation().is_some());
         assert_eq!(violated.map(|checker| checker.name).collect::<Vec<_>>(), [format!("{invariant:?}")]);
     }
 }

@@ -1,3 +1,5 @@
+use crate::checkers::acknowledgements::{ACK_ID_MATCHES, NACK_FINAL, WELL_FORMED};
+use crate::checkers::flow::ID_UNIQUE;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
@@ -11,9 +13,9 @@ fn a_pubrel_after_a_refusal_is_found() {
     let message = builder.says(alice, "t", QOS2);
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
-    builder.holds(&[12]);
+    builder.holds(&[NACK_FINAL]);
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
-    assert_eq!(builder.violation(12).client, Some(bob));
+    assert_eq!(builder.violation(NACK_FINAL).client, Some(bob));
 }
 
 #[test]
@@ -33,7 +35,7 @@ fn a_pubrel_may_follow_a_lost_refusal_only_for_a_withheld_message() {
             builder.drops(bob, message, DropReason::NotAuthorized);
         }
         builder.got(bob, Packet::PubRel(Ack::ok(1)));
-        assert_eq!(builder.verdict(12).violation().is_none(), reconnects && is_withheld);
+        assert_eq!(builder.verdict(NACK_FINAL).violation().is_none(), reconnects && is_withheld);
     }
 }
 
@@ -47,7 +49,7 @@ fn an_identifier_that_was_refused_may_be_used_again() {
     builder.sends(bob, Packet::PubRec(Ack { id: 1, reason: 0x83 }));
     let message = builder.says(alice, "t", QOS2);
     builder.takes(bob, message, 1);
-    builder.holds(&[12, 13]);
+    builder.holds(&[NACK_FINAL, ID_UNIQUE]);
 }
 
 #[test]
@@ -63,7 +65,7 @@ fn answers_to_nothing_are_found() {
         let mut builder = HistoryBuilder::new();
         let alice = builder.durable("alice");
         builder.got(alice, answer);
-        assert_eq!(builder.violation(14).client, Some(alice));
+        assert_eq!(builder.violation(ACK_ID_MATCHES).client, Some(alice));
     }
 }
 
@@ -73,14 +75,14 @@ fn an_answer_of_the_wrong_kind_or_a_second_one_is_found() {
     let alice = builder.durable("alice");
     builder.publishes(alice, "t", QOS2, 3);
     builder.got(alice, Packet::PubAck(Ack::ok(3)));
-    assert_eq!(builder.violation(14).client, Some(alice));
+    assert_eq!(builder.violation(ACK_ID_MATCHES).client, Some(alice));
 
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     let message = builder.says(alice, "t", QOS1);
-    builder.holds(&[14]);
+    builder.holds(&[ACK_ID_MATCHES]);
     builder.acknowledged(alice, message);
-    assert_eq!(builder.violation(14).client, Some(alice));
+    assert_eq!(builder.violation(ACK_ID_MATCHES).client, Some(alice));
 }
 
 #[test]
@@ -89,16 +91,16 @@ fn a_suback_with_too_many_reasons_is_found() {
     let alice = builder.durable("alice");
     builder.asks(alice, Subscription::plain("t", QOS1), None);
     builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1, 1] }));
-    assert_eq!(builder.violation(14).client, Some(alice));
+    assert_eq!(builder.violation(ACK_ID_MATCHES).client, Some(alice));
 }
 
 #[test]
 fn bytes_that_are_no_packet_are_found() {
     let mut builder = HistoryBuilder::new();
     builder.durable("alice");
-    builder.holds(&[40]);
+    builder.holds(&[WELL_FORMED]);
     builder.push(What::Undecodable { client: ClientNo(0), conn: ConnId(0), why: "flags".to_owned() });
-    builder.violation(40);
+    builder.violation(WELL_FORMED);
 }
 
 #[test]
@@ -106,5 +108,5 @@ fn an_alias_that_was_never_set_is_found() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     builder.got(alice, Packet::Publish(Publish { alias: Some(2), ..Publish::default() }));
-    builder.violation(40);
+    builder.violation(WELL_FORMED);
 }

@@ -1,6 +1,7 @@
 //! The checkers of backups. Each test alters the history of a simulated salvage and its restore.
 
 use super::{HistoryBuilder, QOS1, QOS2};
+use crate::checkers::backup::{RESTORE_ADDS_NOTHING, RESTORE_COMPLETES, RESTORE_LOSES_NOTHING};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use sim::history::{BackupEvent, Packet, Publish, Qos, Record, SalvageReport, Subscription, Version, What};
@@ -43,7 +44,7 @@ fn simulate(scenario: Scenario) -> HistoryBuilder {
     let mut builder = HistoryBuilder::new();
     builder.history = sim::run(&scenario, &Production, RunOptions::default()).history;
     builder.scenario = scenario;
-    builder.holds(&[73, 74, 75]);
+    builder.holds(&[RESTORE_COMPLETES, RESTORE_LOSES_NOTHING, RESTORE_ADDS_NOTHING]);
     builder
 }
 
@@ -82,7 +83,7 @@ fn lost_queued_shared_and_will_messages_are_found() {
     for topic in ["log/a", "jobs", "log/will"] {
         let mut builder = salvaged();
         lose(&mut builder, topic);
-        assert!(builder.violation(74).what.contains("never delivered"), "{topic}");
+        assert!(builder.violation(RESTORE_LOSES_NOTHING).what.contains("never delivered"), "{topic}");
     }
 }
 
@@ -90,11 +91,11 @@ fn lost_queued_shared_and_will_messages_are_found() {
 fn a_report_excuses_only_as_many_messages_as_it_counts_and_needs_a_cause() {
     let mut builder = salvaged();
     report(&mut builder).losses.messages = 1;
-    assert!(builder.violation(73).what.contains("without a cause"));
+    assert!(builder.violation(RESTORE_COMPLETES).what.contains("without a cause"));
     lose(&mut builder, "log/a");
-    builder.holds(&[74]);
+    builder.holds(&[RESTORE_LOSES_NOTHING]);
     lose(&mut builder, "log/b");
-    assert!(builder.violation(74).what.contains("never delivered"));
+    assert!(builder.violation(RESTORE_LOSES_NOTHING).what.contains("never delivered"));
 }
 
 #[test]
@@ -104,7 +105,7 @@ fn a_lost_setting_is_found() {
     let started = records.iter().position(|it| matches!(it.what, What::Backup(_))).expect("a salvage");
     let what = What::Backup(BackupEvent::Settings(vec!["change/1".to_owned()]));
     records.insert(started + 1, Record { at: records[started].at, what });
-    assert!(builder.violation(74).what.contains("setting change/1"));
+    assert!(builder.violation(RESTORE_LOSES_NOTHING).what.contains("setting change/1"));
 }
 
 #[test]
@@ -112,7 +113,7 @@ fn altered_messages_and_subscription_options_are_found() {
     let finds = |expected: &str, change: fn(&mut Publish)| {
         let mut builder = salvaged();
         alter(&mut builder, "log/a", change);
-        assert!(builder.violation(75).what.contains(expected), "{expected}");
+        assert!(builder.violation(RESTORE_ADDS_NOTHING).what.contains(expected), "{expected}");
     };
     finds("another payload", |it| it.payload = it.tag().expect("tagged").payload(99));
     finds("other properties", |it| it.expiry_s = None);
@@ -129,7 +130,7 @@ fn a_session_that_outlives_its_expiry_is_found() {
             connack.session_present = true;
         }
     }
-    assert!(builder.violation(75).what.contains("'sensor' beyond its 3 s"));
+    assert!(builder.violation(RESTORE_ADDS_NOTHING).what.contains("'sensor' beyond its 3 s"));
 }
 
 /// The members sync the second change while they adopt the first, so their directory records are not written.

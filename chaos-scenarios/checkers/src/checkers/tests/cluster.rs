@@ -1,6 +1,13 @@
 //! Tests the checkers whose rules differ in a cluster.
 
+use crate::checkers::client::sessions::{RESUME, SESSION_PRESENT_TRUE};
+use crate::checkers::client::subscriptions::UNSUBSCRIBE_STOPS;
+use crate::checkers::client::takeover::FENCING;
+use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
+use crate::checkers::liveness::CONVERGES_CHECKER;
+use crate::checkers::qos2::QOS2_NO_DUPLICATE;
+use crate::checkers::resend::FIRST_SEND_DUP0;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use sim::history::{Closer, ConnAck, Connect, Granted, NodeDown, Packet, Subscription, What};
@@ -27,7 +34,7 @@ fn what_was_acknowledged_is_owed_to_a_connected_client_whatever_other_node_is_do
     let lost = builder.says(alice, "t", QOS1);
     builder.push(What::NodeUp { node: ELSEWHERE });
     builder.ends();
-    assert_eq!(builder.violation(1).message, Some(lost));
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
 }
 
 #[test]
@@ -41,7 +48,7 @@ fn a_clean_session_ends_with_its_own_node() {
     builder.says(alice, "t", QOS1);
     builder.join(bob);
     builder.ends();
-    builder.holds(&[1, 24]);
+    builder.holds(&[ACK_OWNED, SUBACK_EFFECTIVE]);
 }
 
 #[test]
@@ -54,7 +61,11 @@ fn qos_0_is_owed_while_nodes_are_left_in_peace() {
         builder.wait_ms(peace_ms);
         builder.says(alice, "t", QOS0);
         builder.ends();
-        assert_eq!(builder.verdict(24).violation().is_some(), owed, "after {peace_ms} ms without faults");
+        assert_eq!(
+            builder.verdict(SUBACK_EFFECTIVE).violation().is_some(),
+            owed,
+            "after {peace_ms} ms without faults"
+        );
     }
 }
 
@@ -72,7 +83,7 @@ fn a_takeover_may_be_news_to_a_shard_for_a_moment_and_no_longer() {
         builder.got_on(bob, old, Packet::Publish(copy));
         builder.closes_conn(bob, old, Closer::Broker);
         builder.ends();
-        assert_eq!(builder.verdict(17).violation().is_some(), found, "{wait_ms} ms after the takeover");
+        assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "{wait_ms} ms after the takeover");
     }
 }
 
@@ -92,7 +103,7 @@ fn no_partition_excuses_serving_an_old_connection_beyond_the_lease() {
         builder.got_on(bob, old, Packet::Publish(copy));
         builder.closes_conn(bob, old, Closer::Broker);
         builder.ends();
-        assert_eq!(builder.verdict(17).violation().is_some(), found, "after {lasts_ms} ms of {kind:?}");
+        assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "after {lasts_ms} ms of {kind:?}");
     }
 }
 
@@ -105,7 +116,7 @@ fn an_old_connection_is_closed_within_the_lease() {
         builder.join(bob);
         builder.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
         builder.closes_conn(bob, old, Closer::Broker);
-        assert_eq!(builder.verdict(17).violation().is_some(), found, "closed after {lasts_ms} ms");
+        assert_eq!(builder.verdict(FENCING).violation().is_some(), found, "closed after {lasts_ms} ms");
     }
 }
 
@@ -123,7 +134,11 @@ fn a_first_copy_with_dup_is_excused_until_the_shard_knows_of_the_connection() {
         copy.dup = true;
         builder.takes_as(bob, copy);
         builder.ends();
-        assert_eq!(builder.verdict(11).violation().is_some(), found, "{wait_ms} ms after CONNACK");
+        assert_eq!(
+            builder.verdict(FIRST_SEND_DUP0).violation().is_some(),
+            found,
+            "{wait_ms} ms after CONNACK"
+        );
     }
 }
 
@@ -140,7 +155,7 @@ fn a_connect_that_was_put_off_may_still_be_carried_out() {
         let resume = builder.connect_of(alice);
         builder.join_as(alice, resume, false);
         builder.ends();
-        assert_eq!(builder.verdict(19).violation().is_some(), found, "refused with {reason:#x}");
+        assert_eq!(builder.verdict(RESUME).violation().is_some(), found, "refused with {reason:#x}");
     }
 }
 
@@ -154,7 +169,11 @@ fn a_subscription_that_was_refused_for_want_of_time_may_have_been_in_force() {
         let message = builder.says(alice, "t", QOS1);
         builder.takes(bob, message, 4);
         builder.ends();
-        assert_eq!(builder.verdict(26).violation().is_some(), found, "refused with {reason:#x}");
+        assert_eq!(
+            builder.verdict(UNSUBSCRIBE_STOPS).violation().is_some(),
+            found,
+            "refused with {reason:#x}"
+        );
     }
 }
 
@@ -169,7 +188,11 @@ fn a_session_has_ended_everywhere_when_nodes_were_left_in_peace_for_long() {
         let resume = Connect { clean_start: false, ..builder.connect_of(alice) };
         builder.join_as(alice, resume, true);
         builder.ends();
-        assert_eq!(builder.verdict(20).violation().is_some(), found, "after {peace_ms} ms without faults");
+        assert_eq!(
+            builder.verdict(SESSION_PRESENT_TRUE).violation().is_some(),
+            found,
+            "after {peace_ms} ms without faults"
+        );
     }
 }
 
@@ -181,7 +204,7 @@ fn every_node_that_went_down_has_to_come_back() {
     builder.push(What::NodeDown { node: NodeId(2), why: NodeDown::Killed });
     builder.push(What::NodeUp { node: NodeId(2) });
     builder.ends();
-    assert!(builder.violation(38).what.contains("node 3"));
+    assert!(builder.violation(CONVERGES_CHECKER).what.contains("node 3"));
 }
 
 #[test]
@@ -197,5 +220,5 @@ fn exactly_once_is_exactly_once_on_any_number_of_nodes() {
     builder.takes(bob, message, 4);
     builder.takes(bob, message, 5);
     builder.ends();
-    assert_eq!(builder.violation(3).message, Some(message));
+    assert_eq!(builder.violation(QOS2_NO_DUPLICATE).message, Some(message));
 }

@@ -1,4 +1,9 @@
 use crate::checkers::Verdict;
+use crate::checkers::client::sessions::KEEP_UNTIL_EXPIRY;
+use crate::checkers::delivery::{
+    ACK_OWNED, NO_SILENT_DROP, QOS1_NEW_AFTER_ACK, QOS2_NEW_AFTER_COMP, RESUBSCRIBE_NO_LOSS,
+    RESUMED_ROUTABLE, SUBACK_EFFECTIVE,
+};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use crate::model::{Missing, Model};
 use broker_core::Durability;
@@ -14,9 +19,15 @@ fn a_message_lost_for_a_connected_subscriber_is_found() {
     builder.subscribes(bob, "t", QOS1);
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
-    assert_eq!(builder.violation(1).message, Some(lost));
-    assert_eq!(builder.violation(24).message, Some(lost));
-    builder.holds(&[4, 5, 21, 22, 25]);
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
+    assert_eq!(builder.violation(SUBACK_EFFECTIVE).message, Some(lost));
+    builder.holds(&[
+        QOS2_NEW_AFTER_COMP,
+        QOS1_NEW_AFTER_ACK,
+        RESUMED_ROUTABLE,
+        KEEP_UNTIL_EXPIRY,
+        RESUBSCRIBE_NO_LOSS,
+    ]);
 }
 
 #[test]
@@ -30,7 +41,7 @@ fn a_message_lost_in_a_crash_is_found() {
     builder.join(alice);
     builder.join(bob);
     builder.ends();
-    assert_eq!(builder.violation(1).message, Some(lost));
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
 }
 
 #[test]
@@ -44,7 +55,7 @@ fn with_writes_in_the_background_a_crash_excuses_everything() {
     builder.starts();
     builder.join(bob);
     builder.ends();
-    assert!(matches!(builder.verdict(1), Verdict::Unknown(_)));
+    assert!(matches!(builder.verdict(ACK_OWNED), Verdict::Unknown(_)));
 }
 
 #[test]
@@ -56,7 +67,7 @@ fn what_was_not_acknowledged_or_not_surely_wanted_may_be_missing() {
     builder.asks(carol, Subscription::plain("t", QOS1), None);
     builder.says(alice, "t", QOS1);
     builder.ends();
-    builder.holds(&[1, 5, 21, 22, 25]);
+    builder.holds(&[ACK_OWNED, QOS1_NEW_AFTER_ACK, RESUMED_ROUTABLE, KEEP_UNTIL_EXPIRY, RESUBSCRIBE_NO_LOSS]);
 }
 
 #[test]
@@ -79,8 +90,8 @@ fn a_message_lost_while_its_session_was_away_is_found() {
     let lost = builder.says(alice, "t", QOS1);
     builder.join(bob);
     builder.ends();
-    assert_eq!(builder.violation(22).message, Some(lost));
-    builder.holds(&[21, 24]);
+    assert_eq!(builder.violation(KEEP_UNTIL_EXPIRY).message, Some(lost));
+    builder.holds(&[RESUMED_ROUTABLE, SUBACK_EFFECTIVE]);
 }
 
 #[test]
@@ -92,8 +103,8 @@ fn a_resumed_session_that_hears_nothing_is_found() {
     builder.join(bob);
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
-    assert_eq!(builder.violation(21).message, Some(lost));
-    builder.holds(&[22, 24]);
+    assert_eq!(builder.violation(RESUMED_ROUTABLE).message, Some(lost));
+    builder.holds(&[KEEP_UNTIL_EXPIRY, SUBACK_EFFECTIVE]);
 }
 
 #[test]
@@ -108,15 +119,18 @@ fn qos_0_is_owed_while_nothing_is_at_fault() {
         }
         let lost = builder.says(alice, "t", QOS0);
         builder.ends();
-        let (sees, does_not) = if resumed { (21, 24) } else { (24, 21) };
+        let (sees, does_not) =
+            if resumed { (RESUMED_ROUTABLE, SUBACK_EFFECTIVE) } else { (SUBACK_EFFECTIVE, RESUMED_ROUTABLE) };
         assert_eq!(builder.violation(sees).message, Some(lost));
-        builder.holds(&[1, does_not]);
+        builder.holds(&[ACK_OWNED, does_not]);
     }
 }
 
 #[test]
 fn a_new_message_swallowed_because_its_identifier_was_used_before_is_found() {
-    for (qos, number, other) in [(QOS1, 5, 4), (QOS2, 4, 5)] {
+    for (qos, violated, other) in
+        [(QOS1, QOS1_NEW_AFTER_ACK, QOS2_NEW_AFTER_COMP), (QOS2, QOS2_NEW_AFTER_COMP, QOS1_NEW_AFTER_ACK)]
+    {
         let mut builder = HistoryBuilder::new();
         let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
         builder.subscribes(bob, "t", QOS2);
@@ -124,7 +138,7 @@ fn a_new_message_swallowed_because_its_identifier_was_used_before_is_found() {
         builder.takes(bob, first, 1);
         let second = builder.says(alice, "t", qos);
         builder.ends();
-        assert_eq!(builder.violation(number).message, Some(second));
+        assert_eq!(builder.violation(violated).message, Some(second));
         builder.holds(&[other]);
     }
 }
@@ -138,7 +152,7 @@ fn a_message_lost_while_its_subscription_was_replaced_is_found() {
     builder.subscribes(bob, "t", QOS2);
     builder.acknowledged(alice, lost);
     builder.ends();
-    assert_eq!(builder.violation(25).message, Some(lost));
+    assert_eq!(builder.violation(RESUBSCRIBE_NO_LOSS).message, Some(lost));
 }
 
 #[test]
@@ -150,7 +164,7 @@ fn a_replacement_with_qos_0_excuses_what_was_under_way() {
     builder.subscribes(bob, "t", QOS0);
     builder.acknowledged(alice, lost);
     builder.ends();
-    builder.holds(&[1, 25]);
+    builder.holds(&[ACK_OWNED, RESUBSCRIBE_NO_LOSS]);
 }
 
 #[test]
@@ -167,9 +181,9 @@ fn a_true_reason_excuses_and_a_false_one_does_not() {
     builder.takes(bob, kept[0], 1);
     builder.takes(bob, kept[1], 2);
     builder.ends();
-    builder.holds(&[1, 2]);
+    builder.holds(&[ACK_OWNED, NO_SILENT_DROP]);
     builder.scenario.topology.nodes[0].limits.queue_messages_max = 1_000;
-    assert_eq!(builder.violation(2).message, Some(over));
+    assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(over));
 }
 
 #[test]
@@ -189,7 +203,7 @@ fn every_reason_can_be_caught_lying() {
         let lost = builder.says(alice, "t", QOS1);
         builder.drops(bob, lost, reason);
         builder.ends();
-        assert_eq!(builder.violation(2).message, Some(lost), "{reason:?}");
+        assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost), "{reason:?}");
     }
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
@@ -197,7 +211,7 @@ fn every_reason_can_be_caught_lying() {
     let lost = builder.says(alice, "t", QOS1);
     builder.drops(bob, lost, DropReason::SessionEnded);
     builder.ends();
-    assert_eq!(builder.violation(2).message, Some(lost), "an hour has not passed");
+    assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost), "an hour has not passed");
 }
 
 #[test]
@@ -213,7 +227,7 @@ fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
     builder.drops(bob, lost, DropReason::Expired);
     builder.join(bob);
     builder.ends();
-    builder.holds(&[1, 2]);
+    builder.holds(&[ACK_OWNED, NO_SILENT_DROP]);
 
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
@@ -223,8 +237,8 @@ fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
     builder.acknowledged(alice, lost);
     builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
     builder.ends();
-    assert_eq!(builder.violation(1).message, Some(lost));
-    assert_eq!(builder.violation(2).message, Some(lost));
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
+    assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost));
 }
 
 #[test]
@@ -232,7 +246,7 @@ fn without_the_brokers_own_account_reasons_are_unknown() {
     let mut builder = HistoryBuilder::new();
     builder.durable("alice");
     builder.ends();
-    assert!(matches!(builder.verdict(2), Verdict::Unknown(_)));
+    assert!(matches!(builder.verdict(NO_SILENT_DROP), Verdict::Unknown(_)));
 }
 
 /// A history of the simulator, in which the durable session of Bob has not received a message.
@@ -259,7 +273,7 @@ fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
         builder.join(bob);
         builder.takes(bob, if keeps_older { older } else { newer }, 1);
         builder.ends();
-        let lost = builder.verdict(2).violation().and_then(|violation| violation.message);
+        let lost = builder.verdict(NO_SILENT_DROP).violation().and_then(|violation| violation.message);
         assert_eq!(lost, keeps_older.then_some(newer));
     }
 }
@@ -269,7 +283,7 @@ fn a_durable_queue_outlives_its_subscription() {
     let (mut builder, bob, lost) = undelivered();
     builder.unsubscribes(bob, "t");
     builder.ends();
-    assert_eq!(builder.violation(2).message, Some(lost));
+    assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(lost));
 }
 
 #[test]
@@ -286,7 +300,7 @@ fn the_queue_of_an_ended_session_needs_a_drop_record() {
             builder.push(What::Broker { node: NodeId(1), event });
         }
         builder.ends();
-        let lost = builder.verdict(2).violation().and_then(|violation| violation.message);
+        let lost = builder.verdict(NO_SILENT_DROP).violation().and_then(|violation| violation.message);
         assert_eq!(lost, (record == "none").then_some(message), "{record}");
     }
 }
@@ -315,12 +329,12 @@ fn the_queue_of_an_ended_group_needs_a_drop_record() {
     let message = builder.says(ClientNo(0), "u", QOS1);
     builder.unsubscribes(bob, "$share/g/u");
     builder.ends();
-    assert_eq!(builder.violation(2).message, Some(message));
+    assert_eq!(builder.violation(NO_SILENT_DROP).message, Some(message));
     let (client_id, topic) = (Some("$share/g/u".into()), "u".into());
     let event =
         Event::Dropped { client_id, topic, payload: message.payload(0), reason: DropReason::SessionEnded };
     builder.push(What::Broker { node: NodeId(1), event });
-    builder.holds(&[2]);
+    builder.holds(&[NO_SILENT_DROP]);
 }
 
 #[test]
@@ -352,6 +366,6 @@ fn a_fault_of_another_client_does_not_excuse_a_lost_qos_0_message() {
         builder.says(ClientNo(0), "t", QOS0);
         builder.fault(FaultKind::ClientStall { client: ClientNo(stalled) }, 500);
         builder.ends();
-        assert_eq!(builder.verdict(24).violation().is_some(), stalled == 2, "{stalled}");
+        assert_eq!(builder.verdict(SUBACK_EFFECTIVE).violation().is_some(), stalled == 2, "{stalled}");
     }
 }

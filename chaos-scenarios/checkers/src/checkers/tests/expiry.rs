@@ -1,3 +1,6 @@
+use crate::checkers::client::access::ACL_ON_REPLAY;
+use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
+use crate::checkers::expiry::MESSAGE_EXPIRY;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Closer, Publish, Tag};
@@ -35,14 +38,14 @@ fn the_interval_shrinks() {
 fn an_interval_that_does_not_shrink_is_found() {
     let (mut builder, bob, message) = bob_was_away(3_000);
     takes_with(&mut builder, bob, message, Some(5));
-    assert_eq!(builder.violation(31).message, Some(message));
+    assert_eq!(builder.violation(MESSAGE_EXPIRY).message, Some(message));
 }
 
 #[test]
 fn an_interval_that_shrinks_too_fast_is_found() {
     let (mut builder, bob, message) = bob_was_away(0);
     takes_with(&mut builder, bob, message, Some(1));
-    assert_eq!(builder.violation(31).message, Some(message));
+    assert_eq!(builder.violation(MESSAGE_EXPIRY).message, Some(message));
 }
 
 #[test]
@@ -50,7 +53,7 @@ fn an_interval_that_grows_or_is_lost_is_found() {
     for left_s in [Some(6), None] {
         let (mut builder, bob, message) = bob_was_away(0);
         takes_with(&mut builder, bob, message, left_s);
-        assert_eq!(builder.violation(31).message, Some(message));
+        assert_eq!(builder.violation(MESSAGE_EXPIRY).message, Some(message));
     }
 }
 
@@ -58,7 +61,7 @@ fn an_interval_that_grows_or_is_lost_is_found() {
 fn a_message_that_is_sent_after_its_expiry_is_found() {
     let (mut builder, bob, message) = bob_was_away(8_000);
     takes_with(&mut builder, bob, message, Some(0));
-    assert_eq!(builder.violation(31).message, Some(message));
+    assert_eq!(builder.violation(MESSAGE_EXPIRY).message, Some(message));
 }
 
 #[test]
@@ -72,7 +75,7 @@ fn what_may_have_been_sent_on_a_connection_without_an_answer_does_not_expire() {
     builder.join(bob);
     let publish = Publish { expiry_s: Some(1), dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, publish);
-    builder.holds(&[31]);
+    builder.holds(&[MESSAGE_EXPIRY]);
 }
 
 #[test]
@@ -86,9 +89,9 @@ fn what_the_access_list_denies_is_found_on_both_sides() {
         let fine = builder.says(alice, "public", QOS1);
         let secret = builder.says(alice, "secret/x", QOS1);
         builder.takes(bob, fine, 1);
-        builder.holds(&[36]);
+        builder.holds(&[ACL_ON_REPLAY]);
         builder.takes(bob, secret, 2);
-        assert_eq!(builder.violation(36).message, Some(secret));
+        assert_eq!(builder.violation(ACL_ON_REPLAY).message, Some(secret));
     }
 }
 
@@ -106,5 +109,5 @@ fn what_the_access_list_denies_is_not_owed() {
     builder.subscribes(bob, "#", QOS1);
     builder.says(alice, "secret/x", QOS1);
     builder.ends();
-    builder.holds(&[1, 24]);
+    builder.holds(&[ACK_OWNED, SUBACK_EFFECTIVE]);
 }

@@ -1,4 +1,6 @@
+use crate::checkers::flow::{ID_UNIQUE, RECEIVE_MAXIMUM};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
+use crate::checkers::memory::BOUNDED;
 use sim::history::{Ack, Closer, Packet, Subscription};
 
 #[test]
@@ -9,10 +11,10 @@ fn an_identifier_used_for_two_messages_at_once_is_found() {
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS2));
     builder.takes(bob, one, 1);
     builder.hears(bob, two, 1);
-    builder.holds(&[13]);
+    builder.holds(&[ID_UNIQUE]);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.hears(bob, three, 1);
-    assert_eq!(builder.violation(13).message, Some(three));
+    assert_eq!(builder.violation(ID_UNIQUE).message, Some(three));
 }
 
 #[test]
@@ -25,7 +27,7 @@ fn an_identifier_in_flight_is_not_given_away_over_a_reconnect() {
     builder.closes(bob, Closer::Network);
     builder.join(bob);
     builder.hears(bob, two, 1);
-    assert_eq!(builder.violation(13).message, Some(two));
+    assert_eq!(builder.violation(ID_UNIQUE).message, Some(two));
 }
 
 #[test]
@@ -39,9 +41,9 @@ fn more_in_flight_than_the_client_takes_is_found() {
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS1));
     builder.takes(bob, one, 1);
     builder.hears(bob, two, 2);
-    builder.holds(&[33]);
+    builder.holds(&[RECEIVE_MAXIMUM]);
     builder.hears(bob, three, 3);
-    assert_eq!(builder.violation(33).message, Some(three));
+    assert_eq!(builder.violation(RECEIVE_MAXIMUM).message, Some(three));
 }
 
 #[test]
@@ -52,17 +54,17 @@ fn every_limit_that_a_client_can_see_is_held() {
     builder.subscribes(bob, "t", QOS2);
     let [one, two] = [(); 2].map(|()| builder.says(alice, "t", QOS1));
     builder.hears(bob, one, 1);
-    builder.holds(&[39]);
+    builder.holds(&[BOUNDED]);
     builder.hears(bob, two, 2);
-    assert_eq!(builder.violation(39).client, Some(bob));
+    assert_eq!(builder.violation(BOUNDED).client, Some(bob));
 
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].limits.subscriptions_max = 1;
     let bob = builder.durable("bob");
     builder.subscribes(bob, "t", QOS2);
-    builder.holds(&[39]);
+    builder.holds(&[BOUNDED]);
     builder.subscribes_with(bob, Subscription::plain("u", QOS1), None);
-    assert_eq!(builder.violation(39).client, Some(bob));
+    assert_eq!(builder.violation(BOUNDED).client, Some(bob));
 
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].limits.queue_messages_max = 1;
@@ -73,17 +75,17 @@ fn every_limit_that_a_client_can_see_is_held() {
     let [one, two] = [(); 2].map(|()| builder.says(alice, "t", QOS1));
     builder.join(bob);
     builder.takes(bob, one, 1);
-    builder.holds(&[39]);
+    builder.holds(&[BOUNDED]);
     builder.takes(bob, two, 2);
-    assert_eq!(builder.violation(39).client, Some(bob));
+    assert_eq!(builder.violation(BOUNDED).client, Some(bob));
 
     let mut builder = HistoryBuilder::new();
     builder.scenario.topology.nodes[0].limits.connections_max = 1;
     let alice = builder.durable("alice");
-    builder.holds(&[39]);
+    builder.holds(&[BOUNDED]);
     builder.durable("bob");
     builder.says(alice, "t", QOS1);
-    builder.violation(39);
+    builder.violation(BOUNDED);
 
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
@@ -93,5 +95,5 @@ fn every_limit_that_a_client_can_see_is_held() {
     builder.subscribes(bob, "topic", QOS2);
     let large = builder.says(alice, "topic", QOS1);
     builder.hears(bob, large, 1);
-    assert_eq!(builder.violation(39).message, Some(large));
+    assert_eq!(builder.violation(BOUNDED).message, Some(large));
 }

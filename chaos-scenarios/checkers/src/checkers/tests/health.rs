@@ -1,4 +1,6 @@
+use crate::checkers::health::TRUE_HEALTH;
 use crate::checkers::history_builder::HistoryBuilder;
+use crate::checkers::timing::status::HARM_REPORTED;
 use broker_core::FeatureLevel;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
@@ -48,7 +50,7 @@ fn after_ms(mut builder: HistoryBuilder, ms: u64) -> HistoryBuilder {
 
 #[test]
 fn true_reports_hold() {
-    after_ms(healthy(), 60_000).holds(&[48]);
+    after_ms(healthy(), 60_000).holds(&[TRUE_HEALTH]);
 }
 
 #[test]
@@ -58,8 +60,8 @@ fn a_leader_that_stepped_down_may_be_reported_only_briefly() {
         reports(&mut builder, report(LEADER, &NODES, None));
         builder
     };
-    after_ms(stepped_down(), 3_900).holds(&[48]);
-    let what = after_ms(stepped_down(), 4_100).violation(48).what;
+    after_ms(stepped_down(), 3_900).holds(&[TRUE_HEALTH]);
+    let what = after_ms(stepped_down(), 4_100).violation(TRUE_HEALTH).what;
     assert_eq!(
         what,
         "node 2 reported that node 1 led group 0, but among itself and its linked peers, nobody did"
@@ -78,7 +80,7 @@ fn a_dead_node_that_is_still_reported_or_counted_is_found() {
             health.reachable.remove(&NODES[2]);
             reports(&mut builder, health);
         }
-        assert!(after_ms(builder, 5_000).violation(48).what.contains(expected));
+        assert!(after_ms(builder, 5_000).violation(TRUE_HEALTH).what.contains(expected));
     }
 }
 
@@ -87,7 +89,7 @@ fn a_refused_node_that_reports_no_problem_is_found() {
     let mut builder = healthy();
     let event = Event::TakenForStranger { peer: LEADER, why: IdentityMismatch::OtherFolder };
     builder.push(What::Broker { node: NODES[2], event });
-    assert!(after_ms(builder, 5_000).violation(48).what.contains("no problem"));
+    assert!(after_ms(builder, 5_000).violation(TRUE_HEALTH).what.contains("no problem"));
 }
 
 #[test]
@@ -97,7 +99,7 @@ fn a_stalled_disk_without_a_fault_is_found() {
     (problem.node, problem.kind) = (NODES[2], "disk_stalled".to_owned());
     health.problems.push(problem);
     reports(&mut builder, health);
-    let what = after_ms(builder, 5_000).violation(48).what;
+    let what = after_ms(builder, 5_000).violation(TRUE_HEALTH).what;
     assert_eq!(what, "node 1 reported `disk_stalled` for node 3 without a cause");
 }
 
@@ -124,9 +126,11 @@ fn a_lasting_stall_under_a_green_status_is_found() {
         builder.fault(FaultKind::Isolate { node: LEADER }, ms);
         after_ms(builder, 0)
     };
-    stalled(true, 9_000).holds(&[96]);
-    stalled(false, 11_000).holds(&[96]);
-    assert!(stalled(true, 11_000).violation(96).what.starts_with("PUBLISH 1 to node 1 was unanswered"));
+    stalled(true, 9_000).holds(&[HARM_REPORTED]);
+    stalled(false, 11_000).holds(&[HARM_REPORTED]);
+    assert!(
+        stalled(true, 11_000).violation(HARM_REPORTED).what.starts_with("PUBLISH 1 to node 1 was unanswered")
+    );
 }
 
 #[test]
@@ -141,10 +145,10 @@ fn repeated_refusals_under_a_green_status_are_found() {
         }
         builder
     };
-    refused(true, 0x97, 3).holds(&[96]);
-    refused(true, 0x87, 6).holds(&[96]);
-    refused(false, 0x97, 6).holds(&[96]);
-    assert!(refused(true, 0x97, 6).violation(96).what.contains("was refused with 0x97"));
+    refused(true, 0x97, 3).holds(&[HARM_REPORTED]);
+    refused(true, 0x87, 6).holds(&[HARM_REPORTED]);
+    refused(false, 0x97, 6).holds(&[HARM_REPORTED]);
+    assert!(refused(true, 0x97, 6).violation(HARM_REPORTED).what.contains("was refused with 0x97"));
 }
 
 #[test]
@@ -157,13 +161,17 @@ fn a_drop_under_a_green_status_is_found() {
         builder.drops(logger, tag, reason);
         after_ms(builder, 5_000)
     };
-    dropped(DropReason::Expired).holds(&[96]);
-    assert!(dropped(DropReason::QueueFull).violation(96).what.starts_with("a message was dropped"));
+    dropped(DropReason::Expired).holds(&[HARM_REPORTED]);
+    assert!(
+        dropped(DropReason::QueueFull).violation(HARM_REPORTED).what.starts_with("a message was dropped")
+    );
 }
 
 #[test]
 fn a_warning_in_a_quiet_period_is_found() {
-    after_ms(settled(true), 60_000).holds(&[96]);
-    after_ms(settled(false), 9_000).holds(&[96]);
-    assert!(after_ms(settled(false), 11_000).violation(96).what.starts_with("node 1 was not green"));
+    after_ms(settled(true), 60_000).holds(&[HARM_REPORTED]);
+    after_ms(settled(false), 9_000).holds(&[HARM_REPORTED]);
+    assert!(
+        after_ms(settled(false), 11_000).violation(HARM_REPORTED).what.starts_with("node 1 was not green")
+    );
 }

@@ -1,4 +1,8 @@
+use crate::checkers::divergence::SINGLE_HISTORY;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
+use crate::checkers::levels::{LEVEL_OF_ALL, UNDERSTOOD};
+use crate::checkers::liveness::CONVERGES_CHECKER;
+use crate::checkers::order::ORDER;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -32,10 +36,10 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
         }
         builder.fault(FaultKind::Upgrade { node: ELSEWHERE, orderly: true }, 50);
         if early {
-            assert!(builder.violation(42).what.contains("version on node 3"));
+            assert!(builder.violation(LEVEL_OF_ALL).what.contains("version on node 3"));
         } else {
             knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-            builder.holds(&[42]);
+            builder.holds(&[LEVEL_OF_ALL]);
         }
     }
 }
@@ -47,7 +51,7 @@ fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
         let mut builder = founded();
         knows(&mut builder, HERE, rises_to, &[1, 2, 3]);
         builder.fault(FaultKind::UpgradeFrom { node: ELSEWHERE, orderly: true, level }, 50);
-        assert_eq!(builder.verdict(42).violation().is_none(), holds, "level {rises_to}");
+        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), holds, "level {rises_to}");
     }
 }
 
@@ -58,7 +62,7 @@ fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
         knows(&mut builder, HERE, FeatureLevel::NEWEST, rises_to);
         let node = if rises_to.contains(&3) { NodeId(4) } else { NodeId(3) };
         builder.fault(FaultKind::Upgrade { node, orderly: true }, 50);
-        builder.holds(&[42]);
+        builder.holds(&[LEVEL_OF_ALL]);
     }
 }
 
@@ -77,7 +81,7 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
         builder.goes_down(why, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(42).violation().is_none(), may_fall);
+        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), may_fall);
     }
 }
 
@@ -94,7 +98,7 @@ fn a_pause_delays_only_a_pending_write_of_its_own_node() {
         builder.goes_down(NodeDown::Killed, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(42).violation().is_none(), may_fall);
+        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), may_fall);
     }
 }
 
@@ -111,7 +115,7 @@ fn a_full_disk_delays_the_write_of_a_level_until_space_returns() {
         builder.goes_down(NodeDown::Killed, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(42).violation().is_some(), space_returns);
+        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_some(), space_returns);
     }
 }
 
@@ -131,7 +135,7 @@ fn an_orderly_stop_discards_only_a_level_that_waits_for_disk_space() {
         builder.goes_down(NodeDown::Stopped, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(builder.verdict(42).violation().is_none(), is_full_at_write && is_full_at_stop);
+        assert_eq!(builder.verdict(LEVEL_OF_ALL).violation().is_none(), is_full_at_write && is_full_at_stop);
     }
 }
 
@@ -140,7 +144,7 @@ fn a_member_that_is_left_behind_is_found() {
     let mut builder = founded();
     knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     builder.ends();
-    assert!(builder.violation(38).what.contains("node 3 used feature level 1"));
+    assert!(builder.violation(CONVERGES_CHECKER).what.contains("node 3 used feature level 1"));
     let mut builder = founded();
     knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     knows(&mut builder, ELSEWHERE, FeatureLevel::NEWEST, &[1, 2, 3]);
@@ -158,25 +162,35 @@ fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreadin
     };
     let mut never_raised = with_failure();
     never_raised.ends();
-    never_raised.holds(&[38]);
+    never_raised.holds(&[CONVERGES_CHECKER]);
 
     let mut raised = with_failure();
     knows(&mut raised, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     raised.ends();
-    assert!(raised.violation(38).what.contains("node 3 used feature level 1, but the cluster had reached"));
+    assert!(
+        raised
+            .violation(CONVERGES_CHECKER)
+            .what
+            .contains("node 3 used feature level 1, but the cluster had reached")
+    );
 
     let mut removed = with_failure();
     removed.fault(FaultKind::Leave { node }, 50);
     removed.ends();
-    assert!(removed.violation(38).what.contains("node 1 used feature level 1, but all members could use"));
+    assert!(
+        removed
+            .violation(CONVERGES_CHECKER)
+            .what
+            .contains("node 1 used feature level 1, but all members could use")
+    );
 }
 
 #[test]
 fn a_member_that_is_not_understood_is_found() {
     let mut builder = founded();
-    builder.holds(&[44]);
+    builder.holds(&[UNDERSTOOD]);
     builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-    assert!(builder.violation(44).what.contains("rejected a frame from node 3"));
+    assert!(builder.violation(UNDERSTOOD).what.contains("rejected a frame from node 3"));
 }
 
 #[test]
@@ -192,7 +206,7 @@ fn only_a_level_1_program_may_fail_to_decode_its_rejection() {
         for _ in 0..frames {
             builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
         }
-        assert_eq!(builder.verdict(44).violation().is_none(), holds, "{newest} {frames}");
+        assert_eq!(builder.verdict(UNDERSTOOD).violation().is_none(), holds, "{newest} {frames}");
     }
 }
 
@@ -202,7 +216,9 @@ fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
     builder.push(What::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
     builder.push(What::Broker { node: HERE, event: Event::ReplicaBegun { shard } });
     builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-    assert!(builder.violation(44).what.contains("installed no snapshot in its new replica of shard 0"));
+    assert!(
+        builder.violation(UNDERSTOOD).what.contains("installed no snapshot in its new replica of shard 0")
+    );
 }
 
 #[test]
@@ -214,9 +230,9 @@ fn reports_of_a_second_history_are_violations() {
     ];
     for event in events {
         let mut builder = founded();
-        assert!(builder.verdict(49).violation().is_none());
+        assert!(builder.verdict(SINGLE_HISTORY).violation().is_none());
         builder.push(What::Broker { node: HERE, event });
-        assert!(builder.violation(49).what.contains("node 3"));
+        assert!(builder.violation(SINGLE_HISTORY).what.contains("node 3"));
     }
 }
 
@@ -241,6 +257,6 @@ fn a_reelection_excuses_reordering_only_for_qos0_below_level_3() {
                 .push(What::Broker { node: NodeId(next_leader), event: Event::Leading { shard, term: 4 } });
         }
         builder.takes(bob, one, 2);
-        assert_eq!(builder.verdict(15).violation().is_none(), holds, "{level:?} {qos:?} {next_leader}");
+        assert_eq!(builder.verdict(ORDER).violation().is_none(), holds, "{level:?} {qos:?} {next_leader}");
     }
 }

@@ -1,5 +1,7 @@
 use crate::checkers::Verdict;
+use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+use crate::checkers::liveness::{CONVERGES_CHECKER, KEEP_ALIVE};
 use broker_core::Durability;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::NodeId;
@@ -12,7 +14,7 @@ fn a_client_that_stays_restless_is_found() {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");
     builder.ends_with(&[alice]);
-    assert_eq!(builder.violation(38).client, Some(alice));
+    assert_eq!(builder.violation(CONVERGES_CHECKER).client, Some(alice));
 }
 
 #[test]
@@ -25,7 +27,7 @@ fn an_exchange_that_may_be_forgotten_keeps_a_client_restless_for_good() {
     builder.starts();
     builder.join(alice);
     builder.ends_with(&[alice]);
-    assert!(matches!(builder.verdict(38), Verdict::Unknown(_)));
+    assert!(matches!(builder.verdict(CONVERGES_CHECKER), Verdict::Unknown(_)));
 }
 
 #[test]
@@ -42,7 +44,12 @@ fn what_went_with_a_session_that_was_replaced_unseen_is_not_waited_for() {
         builder.closes(alice, Closer::Network);
         builder.join(alice);
         builder.ends_with(&[alice]);
-        assert_eq!(builder.verdict(38) == Verdict::Holds, !seen, "{:?}", builder.verdict(38));
+        assert_eq!(
+            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
+            !seen,
+            "{:?}",
+            builder.verdict(CONVERGES_CHECKER)
+        );
     }
 }
 
@@ -61,7 +68,12 @@ fn a_session_that_was_replaced_unseen_stays_so_until_the_client_hears_of_it() {
         builder.closes(alice, Closer::Client);
         builder.join_as(alice, builder.connect_of(alice), !told);
         builder.ends_with(&[alice]);
-        assert_eq!(builder.verdict(38) == Verdict::Holds, !told, "{:?}", builder.verdict(38));
+        assert_eq!(
+            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
+            !told,
+            "{:?}",
+            builder.verdict(CONVERGES_CHECKER)
+        );
     }
 }
 
@@ -85,10 +97,10 @@ fn what_went_with_a_session_that_ended_and_was_begun_unseen_is_not_waited_for() 
         builder.join(alice);
         builder.ends_with(&[alice]);
         assert_eq!(
-            builder.verdict(38) == Verdict::Holds,
+            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
             ended && asked_between,
             "{:?}",
-            builder.verdict(38)
+            builder.verdict(CONVERGES_CHECKER)
         );
     }
 }
@@ -106,7 +118,12 @@ fn a_node_that_was_replaced_or_has_left_need_not_come_back() {
         builder.goes_down(NodeDown::PowerLost, &[]);
         builder.ends();
         let drained = matches!(kind, FaultKind::Drain { .. });
-        assert_eq!(builder.verdict(38) == Verdict::Holds, !drained, "{kind:?}: {:?}", builder.verdict(38));
+        assert_eq!(
+            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
+            !drained,
+            "{kind:?}: {:?}",
+            builder.verdict(CONVERGES_CHECKER)
+        );
     }
 }
 
@@ -125,7 +142,12 @@ fn what_went_with_a_session_that_was_taken_over_unseen_is_not_waited_for() {
         );
         builder.join(alice);
         builder.ends_with(&[alice]);
-        assert_eq!(builder.verdict(38) == Verdict::Holds, clean_start, "{:?}", builder.verdict(38));
+        assert_eq!(
+            builder.verdict(CONVERGES_CHECKER) == Verdict::Holds,
+            clean_start,
+            "{:?}",
+            builder.verdict(CONVERGES_CHECKER)
+        );
     }
 }
 
@@ -133,7 +155,7 @@ fn what_went_with_a_session_that_was_taken_over_unseen_is_not_waited_for() {
 fn a_history_without_an_end_cannot_be_judged() {
     let mut builder = HistoryBuilder::new();
     builder.durable("alice");
-    assert!(matches!(builder.verdict(38), Verdict::Unknown(_)));
+    assert!(matches!(builder.verdict(CONVERGES_CHECKER), Verdict::Unknown(_)));
 }
 
 #[test]
@@ -142,12 +164,12 @@ fn a_node_that_stays_down_or_refuses_its_disk_is_found() {
     builder.starts();
     builder.goes_down(NodeDown::DiskFailed("full".to_owned()), &[]);
     builder.ends();
-    builder.violation(38);
+    builder.violation(CONVERGES_CHECKER);
 
     let mut builder = HistoryBuilder::new();
     builder.push(What::NodeRefused { node: NodeId(1), why: "damage at record 7".to_owned() });
     builder.ends();
-    builder.violation(38);
+    builder.violation(CONVERGES_CHECKER);
 }
 
 #[test]
@@ -156,7 +178,7 @@ fn a_node_that_refuses_a_rotten_disk_does_what_it_must() {
     builder.fault(FaultKind::BitRot { node: NodeId(1), bits: 3 }, 10);
     builder.push(What::NodeRefused { node: NodeId(1), why: "damage at record 7".to_owned() });
     builder.ends();
-    assert!(matches!(builder.verdict(38), Verdict::Unknown(_)));
+    assert!(matches!(builder.verdict(CONVERGES_CHECKER), Verdict::Unknown(_)));
 }
 
 fn with_keep_alive(keep_alive_s: u16) -> (HistoryBuilder, sim::history::ClientNo) {
@@ -173,10 +195,10 @@ fn a_silent_client_that_is_kept_is_found() {
     let (mut builder, alice) = with_keep_alive(2);
     builder.wait_ms(3_100);
     builder.sends(alice, Packet::PingReq);
-    builder.holds(&[37]);
+    builder.holds(&[KEEP_ALIVE]);
     builder.wait_ms(6_000);
     builder.closes(alice, Closer::Broker);
-    assert_eq!(builder.violation(37).client, Some(alice));
+    assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice));
 }
 
 #[test]
@@ -185,7 +207,7 @@ fn a_client_that_is_closed_in_time_is_no_finding() {
     builder.wait_ms(3_000);
     builder.got(alice, Packet::Disconnect(Disconnect { reason: 0x8d, session_expiry_s: None }));
     builder.closes(alice, Closer::Broker);
-    builder.holds(&[37]);
+    builder.holds(&[KEEP_ALIVE]);
 }
 
 #[test]
@@ -195,7 +217,7 @@ fn a_client_that_is_closed_too_soon_is_found() {
         builder.wait_ms(2_000);
         builder.got(alice, Packet::Disconnect(Disconnect { reason: 0x8d, session_expiry_s: None }));
         builder.closes(alice, Closer::Broker);
-        assert_eq!(builder.violation(37).client, Some(alice));
+        assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice));
     }
 }
 
@@ -209,9 +231,9 @@ fn a_queue_that_is_not_drained_in_time_is_found() {
     builder.wait_ms(10_000);
     builder.takes(bob, messages[0], 1);
     builder.push(What::End { restless: Vec::new() });
-    assert_eq!(builder.violation(38).client, Some(bob));
+    assert_eq!(builder.violation(CONVERGES_CHECKER).client, Some(bob));
     // The delivery checkers hold, because the missing messages may still arrive.
-    builder.holds(&[1, 24]);
+    builder.holds(&[ACK_OWNED, SUBACK_EFFECTIVE]);
 }
 
 #[test]
@@ -234,8 +256,8 @@ fn a_client_that_may_not_leave_its_will_has_its_answer() {
         builder.closes(alice, Closer::Broker);
         builder.ends_with(&[alice]);
         match denied {
-            true => builder.holds(&[38]),
-            false => assert_eq!(builder.violation(38).client, Some(alice)),
+            true => builder.holds(&[CONVERGES_CHECKER]),
+            false => assert_eq!(builder.violation(CONVERGES_CHECKER).client, Some(alice)),
         }
     }
 }
@@ -251,8 +273,8 @@ fn a_client_that_stood_still_for_too_long_and_is_served_is_found() {
         }
         builder.closes(alice, Closer::Broker);
         match still_ms > 3_000 && served {
-            true => assert_eq!(builder.violation(37).client, Some(alice)),
-            false => builder.holds(&[37]),
+            true => assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice)),
+            false => builder.holds(&[KEEP_ALIVE]),
         }
     }
 }
@@ -263,5 +285,5 @@ fn a_client_that_was_not_heard_for_too_long_and_is_served_is_found() {
     builder.says(alice, "t", QOS1);
     builder.fault(FaultKind::Stall { client: alice, direction: Direction::ToBroker }, 6_000);
     builder.says(alice, "t", QOS1);
-    assert_eq!(builder.violation(37).client, Some(alice));
+    assert_eq!(builder.violation(KEEP_ALIVE).client, Some(alice));
 }

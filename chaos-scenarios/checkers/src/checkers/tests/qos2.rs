@@ -1,4 +1,6 @@
+use crate::checkers::expiry::NO_EXPIRY_INFLIGHT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
+use crate::checkers::qos2::{NO_PUBLISH_AFTER_REL, OWED_PUBREL, QOS2_NO_DUPLICATE};
 use sim::history::{Ack, Closer, Packet, Publish};
 
 #[test]
@@ -13,11 +15,11 @@ fn a_replay_that_is_delivered_again_is_found() {
     builder.republishes(alice, message);
     builder.acknowledged(alice, message);
     builder.ends();
-    builder.holds(&[3]);
+    builder.holds(&[QOS2_NO_DUPLICATE]);
 
     let mut twice = builder;
     twice.takes(bob, message, 2);
-    assert_eq!(twice.violation(3).message, Some(message));
+    assert_eq!(twice.violation(QOS2_NO_DUPLICATE).message, Some(message));
 }
 
 #[test]
@@ -30,7 +32,7 @@ fn a_message_by_a_group_and_by_an_own_subscription_is_no_duplicate() {
     builder.takes(bob, message, 1);
     builder.takes(bob, message, 2);
     builder.ends();
-    builder.holds(&[3]);
+    builder.holds(&[QOS2_NO_DUPLICATE]);
 }
 
 #[test]
@@ -45,7 +47,7 @@ fn a_replay_on_a_new_session_of_the_publisher_is_a_new_message() {
     builder.republishes(alice, message);
     builder.takes(bob, message, 2);
     builder.ends();
-    builder.holds(&[3]);
+    builder.holds(&[QOS2_NO_DUPLICATE]);
 }
 
 #[test]
@@ -59,10 +61,10 @@ fn a_publish_after_its_pubrel_is_found() {
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
     builder.closes(bob, Closer::Network);
     builder.join(bob);
-    builder.holds(&[6]);
+    builder.holds(&[NO_PUBLISH_AFTER_REL]);
     let again = Publish { dup: true, ..builder.copy(message, 1) };
     builder.got(bob, Packet::Publish(again));
-    assert_eq!(builder.violation(6).message, Some(message));
+    assert_eq!(builder.violation(NO_PUBLISH_AFTER_REL).message, Some(message));
 }
 
 #[test]
@@ -74,7 +76,7 @@ fn a_pubrel_that_never_comes_is_found() {
     builder.hears(bob, message, 1);
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.ends();
-    assert_eq!(builder.violation(7).message, Some(message));
+    assert_eq!(builder.violation(OWED_PUBREL).message, Some(message));
 }
 
 #[test]
@@ -97,7 +99,7 @@ fn a_pubrel_that_is_not_sent_again_is_found() {
         builder.ends();
         match again {
             true => builder.is_fine(),
-            false => assert_eq!(builder.violation(7).message, Some(message)),
+            false => assert_eq!(builder.violation(OWED_PUBREL).message, Some(message)),
         }
     }
 }
@@ -114,7 +116,7 @@ fn a_begun_handshake_is_finished_even_if_its_message_expires() {
     builder.sends(bob, Packet::PubRec(Ack::ok(1)));
     builder.wait_ms(2_000);
     builder.ends();
-    assert_eq!(builder.violation(32).message, Some(message));
+    assert_eq!(builder.violation(NO_EXPIRY_INFLIGHT).message, Some(message));
 
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
@@ -127,5 +129,5 @@ fn a_begun_handshake_is_finished_even_if_its_message_expires() {
     builder.wait_ms(2_000);
     builder.join(bob);
     builder.ends();
-    assert_eq!(builder.violation(32).message, Some(message));
+    assert_eq!(builder.violation(NO_EXPIRY_INFLIGHT).message, Some(message));
 }

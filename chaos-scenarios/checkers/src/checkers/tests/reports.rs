@@ -1,4 +1,5 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
+use crate::checkers::reports::NODES_TELL;
 use sim::history::{ClientNo, NodeDown, Packet, Publish};
 
 fn told(builder: &mut HistoryBuilder, client: ClientNo, topic: &str, value: &str) {
@@ -23,7 +24,7 @@ fn an_old_report_behind_a_newer_one_is_found() {
     uptimes(&mut builder, watcher, &["0", "1", "1", "3"]);
     builder.is_fine();
     uptimes(&mut builder, watcher, &["2"]);
-    assert_eq!(builder.violation(41).client, Some(watcher));
+    assert_eq!(builder.violation(NODES_TELL).client, Some(watcher));
 }
 
 #[test]
@@ -36,9 +37,9 @@ fn a_node_that_begins_anew_tells_so_once() {
     builder.starts();
     builder.join(watcher);
     uptimes(&mut builder, watcher, &["0", "1"]);
-    builder.holds(&[41]);
+    builder.holds(&[NODES_TELL]);
     uptimes(&mut builder, watcher, &["0"]);
-    builder.violation(41);
+    builder.violation(NODES_TELL);
 }
 
 #[test]
@@ -53,12 +54,12 @@ fn what_no_node_can_have_told_is_found() {
         builder.starts();
         let watcher = builder.clean("watcher");
         told(&mut builder, watcher, topic, value);
-        builder.violation(41);
+        builder.violation(NODES_TELL);
     }
     let mut builder = HistoryBuilder::new();
     builder.starts();
     let watcher = builder.clean("watcher");
     let publish = Publish { topic: "$SYS/brokers/1/uptime".into(), qos: QOS1, id: 1, ..Publish::default() };
     builder.takes_as(watcher, publish);
-    builder.violation(41);
+    builder.violation(NODES_TELL);
 }

@@ -1,4 +1,6 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
+use crate::checkers::order::ORDER;
+use crate::checkers::resend::{DUP_NOT_PROPAGATED, FIRST_SEND_DUP0, NO_OTHER_RESEND, RESEND_UNACKED};
 use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Subscription, Tag, What};
 
 /// Bob has not acknowledged two messages. He loses his connection and reconnects.
@@ -34,14 +36,14 @@ fn a_resend_that_never_comes_is_found() {
     let (mut builder, bob, [first, second]) = bob_is_back();
     again(&mut builder, bob, first, 1);
     builder.ends();
-    assert_eq!(builder.violation(8).message, Some(second));
+    assert_eq!(builder.violation(RESEND_UNACKED).message, Some(second));
 }
 
 #[test]
 fn a_resend_without_dup_is_found() {
     let (mut builder, bob, [first, _]) = bob_is_back();
     builder.takes(bob, first, 1);
-    assert_eq!(builder.violation(8).message, Some(first));
+    assert_eq!(builder.violation(RESEND_UNACKED).message, Some(first));
 }
 
 #[test]
@@ -50,7 +52,7 @@ fn a_resend_with_another_identifier_is_found() {
     again(&mut builder, bob, first, 9);
     // With a new packet identifier this is a further copy, so the first copy is never resent.
     builder.ends();
-    assert_eq!(builder.violation(8).message, Some(first));
+    assert_eq!(builder.violation(RESEND_UNACKED).message, Some(first));
 }
 
 #[test]
@@ -58,7 +60,7 @@ fn resends_out_of_order_are_found() {
     let (mut builder, bob, [first, second]) = bob_is_back();
     again(&mut builder, bob, second, 2);
     again(&mut builder, bob, first, 1);
-    assert_eq!(builder.violation(8).message, Some(first));
+    assert_eq!(builder.violation(RESEND_UNACKED).message, Some(first));
 }
 
 #[test]
@@ -68,10 +70,10 @@ fn a_resend_on_the_same_connection_is_found() {
     builder.subscribes(bob, "t", QOS2);
     let message = builder.says(alice, "t", QOS1);
     builder.hears(bob, message, 1);
-    builder.holds(&[9]);
+    builder.holds(&[NO_OTHER_RESEND]);
     let publish = Publish { dup: true, ..builder.copy(message, 1) };
     builder.got(bob, Packet::Publish(publish));
-    assert_eq!(builder.violation(9).message, Some(message));
+    assert_eq!(builder.violation(NO_OTHER_RESEND).message, Some(message));
 }
 
 #[test]
@@ -81,9 +83,9 @@ fn a_second_pubrel_on_the_same_connection_is_found() {
     builder.subscribes(bob, "t", QOS2);
     let message = builder.says(alice, "t", QOS2);
     builder.takes(bob, message, 1);
-    builder.holds(&[9]);
+    builder.holds(&[NO_OTHER_RESEND]);
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
-    assert_eq!(builder.violation(9).message, Some(message));
+    assert_eq!(builder.violation(NO_OTHER_RESEND).message, Some(message));
 }
 
 #[test]
@@ -97,8 +99,8 @@ fn a_dup_flag_that_passes_through_is_found() {
     builder.republishes(alice, message);
     let publish = Publish { dup: true, ..builder.copy(message, 1) };
     builder.takes_as(bob, publish);
-    assert_eq!(builder.violation(10).message, Some(message));
-    assert_eq!(builder.violation(11).message, Some(message));
+    assert_eq!(builder.violation(DUP_NOT_PROPAGATED).message, Some(message));
+    assert_eq!(builder.violation(FIRST_SEND_DUP0).message, Some(message));
 }
 
 #[test]
@@ -112,11 +114,11 @@ fn a_first_send_with_dup_is_found_unless_an_earlier_connection_may_have_carried_
     builder.join(alice);
     builder.join(bob);
     again(&mut builder, bob, message, 1);
-    builder.holds(&[10, 11]);
+    builder.holds(&[DUP_NOT_PROPAGATED, FIRST_SEND_DUP0]);
     let message = builder.says(alice, "t", QOS1);
     again(&mut builder, bob, message, 2);
-    assert_eq!(builder.violation(11).message, Some(message));
-    builder.holds(&[10]);
+    assert_eq!(builder.violation(FIRST_SEND_DUP0).message, Some(message));
+    builder.holds(&[DUP_NOT_PROPAGATED]);
 }
 
 #[test]
@@ -127,7 +129,7 @@ fn dup_on_qos_0_is_found() {
     let message = builder.says(alice, "t", QOS0);
     let publish = Publish { dup: true, ..builder.copy(message, 0) };
     builder.takes_as(bob, publish);
-    assert_eq!(builder.violation(11).message, Some(message));
+    assert_eq!(builder.violation(FIRST_SEND_DUP0).message, Some(message));
 }
 
 #[test]
@@ -144,7 +146,7 @@ fn order_is_kept_and_a_repeated_run_is_legal() {
     for (id, message) in [(1, one), (2, two), (3, three)] {
         again(&mut builder, bob, message, id);
     }
-    builder.holds(&[15]);
+    builder.holds(&[ORDER]);
 }
 
 #[test]
@@ -155,9 +157,9 @@ fn a_message_that_overtakes_another_is_found() {
     let [one, two, three] = [(); 3].map(|()| builder.says(alice, "t", QOS1));
     builder.takes(bob, one, 1);
     builder.takes(bob, three, 3);
-    builder.holds(&[15]);
+    builder.holds(&[ORDER]);
     builder.takes(bob, two, 2);
-    assert_eq!(builder.violation(15).message, Some(two));
+    assert_eq!(builder.violation(ORDER).message, Some(two));
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn a_resend_does_not_excuse_being_overtaken_on_the_first_connection() {
     builder.republishes(alice, one);
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
-    assert_eq!(builder.violation(15).message, Some(one));
+    assert_eq!(builder.violation(ORDER).message, Some(one));
 }
 
 #[test]
@@ -193,7 +195,7 @@ fn a_copy_with_retain_is_the_first_live_copy_only_under_retain_as_published() {
         builder.republishes(alice, one);
         builder.takes(bob, two, 2);
         builder.takes(bob, one, 3);
-        assert_eq!(builder.verdict(15).violation().is_none(), retain_as_published);
+        assert_eq!(builder.verdict(ORDER).violation().is_none(), retain_as_published);
     }
 }
 
@@ -209,7 +211,7 @@ fn order_is_not_asked_of_what_was_sent_again_after_the_other() {
     builder.republishes(alice, one);
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
-    builder.holds(&[15]);
+    builder.holds(&[ORDER]);
 }
 
 #[test]
@@ -224,5 +226,5 @@ fn a_message_that_was_queued_for_an_offline_session_has_no_dup() {
     let message = builder.says(alice, "t", QOS1);
     builder.join(bob);
     again(&mut builder, bob, message, 1);
-    assert_eq!(builder.violation(11).message, Some(message));
+    assert_eq!(builder.violation(FIRST_SEND_DUP0).message, Some(message));
 }

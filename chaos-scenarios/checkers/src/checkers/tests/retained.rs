@@ -1,5 +1,7 @@
 use crate::checkers::Verdict;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
+use crate::checkers::order::ORDER;
+use crate::checkers::retained::{RETAIN_HANDLING, RETAINED_LATEST};
 use broker_core::event::DropReason;
 use broker_core::time::Duration;
 use sim::history::{ClientNo, Closer, Granted, Packet, Publish, Subscribe, Subscription, Tag};
@@ -28,9 +30,9 @@ fn the_last_retained_message_is_given_and_an_older_one_is_found() {
     let new = builder.retains(alice, "t");
     builder.subscribes(bob, "t", QOS1);
     given(&mut builder, bob, new, 1);
-    builder.holds(&[27, 28]);
+    builder.holds(&[RETAINED_LATEST, RETAIN_HANDLING]);
     given(&mut builder, bob, old, 2);
-    assert_eq!(builder.violation(27).message, Some(old));
+    assert_eq!(builder.violation(RETAINED_LATEST).message, Some(old));
 }
 
 #[test]
@@ -54,8 +56,8 @@ fn a_write_that_is_resent_after_its_right_was_revoked_replaces_nothing() {
         builder.subscribes(bob, "t", QOS1);
         given(&mut builder, bob, old, 1);
         match is_revoked {
-            true => builder.holds(&[27]),
-            false => assert_eq!(builder.violation(27).message, Some(old)),
+            true => builder.holds(&[RETAINED_LATEST]),
+            false => assert_eq!(builder.violation(RETAINED_LATEST).message, Some(old)),
         }
     }
 }
@@ -74,7 +76,7 @@ fn what_another_connection_of_a_session_sends_again_replaces_nothing() {
     builder.acknowledged(other_alice, old);
     builder.subscribes(bob, "t", QOS1);
     given(&mut builder, bob, new, 1);
-    builder.holds(&[27]);
+    builder.holds(&[RETAINED_LATEST]);
 }
 
 #[test]
@@ -87,18 +89,18 @@ fn a_retained_message_behind_a_later_one_is_found() {
     builder.acknowledged(alice, passing);
     builder.takes(bob, passing, 1);
     given(&mut builder, bob, old, 2);
-    builder.holds(&[15]);
+    builder.holds(&[ORDER]);
     let new = builder.retains(alice, "t");
     builder.takes(bob, new, 3);
-    builder.holds(&[15]);
+    builder.holds(&[ORDER]);
     builder.subscribes(bob, "t", QOS1);
     given(&mut builder, bob, new, 4);
-    builder.holds(&[15]);
+    builder.holds(&[ORDER]);
     let other = builder.retains(alice, "t");
     let newest = builder.retains(alice, "t");
     builder.takes(bob, newest, 5);
     given(&mut builder, bob, other, 6);
-    assert_eq!(builder.violation(15).message, Some(other));
+    assert_eq!(builder.violation(ORDER).message, Some(other));
 }
 
 #[test]
@@ -109,7 +111,7 @@ fn a_retained_message_that_is_not_given_is_found() {
         let message = builder.retains(alice, "t");
         builder.subscribes(bob, "t", qos);
         builder.ends();
-        assert_eq!(builder.violation(27).message, Some(message));
+        assert_eq!(builder.violation(RETAINED_LATEST).message, Some(message));
     }
 }
 
@@ -121,9 +123,9 @@ fn a_deleted_message_that_comes_back_is_found() {
     clears(&mut builder, alice, "t");
     builder.subscribes(bob, "t", QOS1);
     builder.ends();
-    builder.holds(&[27]);
+    builder.holds(&[RETAINED_LATEST]);
     given(&mut builder, bob, message, 1);
-    assert_eq!(builder.violation(27).message, Some(message));
+    assert_eq!(builder.violation(RETAINED_LATEST).message, Some(message));
 }
 
 #[test]
@@ -136,7 +138,7 @@ fn a_delete_that_may_have_come_later_excuses_both() {
     builder.sends(carol, Packet::Publish(clear));
     builder.subscribes(bob, "t", QOS1);
     builder.ends();
-    builder.holds(&[27]);
+    builder.holds(&[RETAINED_LATEST]);
 }
 
 #[test]
@@ -151,9 +153,9 @@ fn retain_handling_is_respected() {
             builder.subscribes_with(bob, with_handling(handling), None);
         }
         builder.ends();
-        builder.holds(&[27, 28]);
+        builder.holds(&[RETAINED_LATEST, RETAIN_HANDLING]);
         given(&mut builder, bob, message, 2);
-        assert_eq!(builder.violation(28).message, Some(message), "retain handling {handling}");
+        assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message), "retain handling {handling}");
     }
 }
 
@@ -167,7 +169,7 @@ fn with_handling_0_a_new_subscribe_asks_again() {
         given(&mut builder, bob, message, id);
     }
     builder.ends();
-    builder.holds(&[27, 28]);
+    builder.holds(&[RETAINED_LATEST, RETAIN_HANDLING]);
 }
 
 #[test]
@@ -177,7 +179,7 @@ fn a_group_is_given_no_retained_messages() {
     let message = builder.retains(alice, "t");
     builder.subscribes(bob, "$share/g/t", QOS1);
     given(&mut builder, bob, message, 1);
-    assert_eq!(builder.violation(28).message, Some(message));
+    assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message));
 }
 
 #[test]
@@ -187,7 +189,7 @@ fn retain_set_on_what_was_published_without_is_found() {
     builder.subscribes(bob, "t", QOS1);
     let message = builder.says(alice, "t", QOS1);
     given(&mut builder, bob, message, 1);
-    assert_eq!(builder.violation(28).message, Some(message));
+    assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message));
 }
 
 #[test]
@@ -200,8 +202,8 @@ fn retain_stays_only_as_it_was_asked_for() {
         let message = builder.retains(alice, "t");
         given(&mut builder, bob, message, 1);
         match as_published {
-            true => builder.holds(&[28]),
-            false => assert_eq!(builder.violation(28).message, Some(message)),
+            true => builder.holds(&[RETAIN_HANDLING]),
+            false => assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message)),
         }
     }
 }
@@ -236,7 +238,12 @@ fn what_no_local_keeps_back_by_the_time_it_takes_effect_need_not_come() {
         builder.acknowledged(alice, message);
         builder.ends();
         let may_be_kept_back = no_local && filter == "t";
-        assert_eq!(builder.verdict(28) == Verdict::Holds, may_be_kept_back, "{:?}", builder.verdict(28));
+        assert_eq!(
+            builder.verdict(RETAIN_HANDLING) == Verdict::Holds,
+            may_be_kept_back,
+            "{:?}",
+            builder.verdict(RETAIN_HANDLING)
+        );
     }
 }
 
@@ -247,16 +254,16 @@ fn around_suback_a_message_comes_once() {
         let publish = Publish { retain: retained, ..builder.copy(message, 1) };
         builder.takes_as(bob, publish);
         builder.ends();
-        builder.holds(&[27, 28]);
+        builder.holds(&[RETAINED_LATEST, RETAIN_HANDLING]);
     }
     let (mut builder, _, message) = around_a_subscribe();
     builder.ends();
-    assert_eq!(builder.violation(28).message, Some(message));
+    assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message));
 
     let (mut builder, bob, message) = around_a_subscribe();
     builder.takes(bob, message, 1);
     given(&mut builder, bob, message, 2);
-    assert_eq!(builder.violation(28).message, Some(message));
+    assert_eq!(builder.violation(RETAIN_HANDLING).message, Some(message));
 }
 
 #[test]
@@ -267,7 +274,7 @@ fn no_local_keeps_a_sessions_own_retained_message_from_it() {
     builder.retains(alice, "t");
     builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
     builder.ends();
-    builder.holds(&[27, 28]);
+    builder.holds(&[RETAINED_LATEST, RETAIN_HANDLING]);
 }
 
 #[test]
@@ -282,7 +289,7 @@ fn no_local_excuses_a_missing_message_if_an_own_write_may_be_the_latest() {
         builder.acknowledged(alice, own);
         builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
         builder.ends();
-        assert_eq!(builder.verdict(27).violation().is_none(), no_local);
+        assert_eq!(builder.verdict(RETAINED_LATEST).violation().is_none(), no_local);
     }
 }
 
@@ -296,7 +303,7 @@ fn an_own_retained_message_violates_no_local() {
         builder.drops(bob, own, DropReason::QueueFull);
         builder.subscribes_with(alice, Subscription { no_local, ..Subscription::plain("t", QOS1) }, None);
         given(&mut builder, alice, own, 1);
-        assert_eq!(builder.verdict(27).violation().is_some(), no_local);
+        assert_eq!(builder.verdict(RETAINED_LATEST).violation().is_some(), no_local);
     }
 }
 
@@ -318,9 +325,9 @@ fn qos_0_that_may_be_the_retained_message_may_be_lost_with_the_connection() {
         builder.join(bob);
         builder.ends();
         if later == QOS1 {
-            builder.violation(27);
+            builder.violation(RETAINED_LATEST);
         } else {
-            builder.holds(&[27]);
+            builder.holds(&[RETAINED_LATEST]);
         }
     }
 }
@@ -340,6 +347,6 @@ fn a_queued_live_copy_does_not_replace_the_retained_message() {
             given(&mut builder, bob, tag, 2);
         }
         builder.ends();
-        assert_eq!(builder.verdict(27).violation().is_none(), is_given);
+        assert_eq!(builder.verdict(RETAINED_LATEST).violation().is_none(), is_given);
     }
 }

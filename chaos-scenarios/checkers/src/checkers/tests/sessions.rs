@@ -1,3 +1,7 @@
+use crate::checkers::client::sessions::{
+    CLEAN_START_DISCARDS, DISCARD_AT_EXPIRY, KEEP_UNTIL_EXPIRY, RESUME, SESSION_PRESENT_TRUE,
+};
+use crate::checkers::client::subscriptions::UNSUBSCRIBE_STOPS;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use broker_core::event::DropReason;
 use sim::history::{Ack, ClientNo, Closer, Connect, Disconnect, NodeDown, Packet};
@@ -18,11 +22,11 @@ fn a_message_of_a_discarded_session_is_found() {
     builder.closes(bob, Closer::Network);
     let connect = clean(&builder, bob);
     builder.join_as(bob, connect, false);
-    builder.holds(&[18, 20]);
+    builder.holds(&[CLEAN_START_DISCARDS, SESSION_PRESENT_TRUE]);
     let message = builder.says(alice, "t", QOS1);
     builder.takes(bob, message, 1);
-    assert_eq!(builder.violation(18).message, Some(message));
-    builder.holds(&[23, 26]);
+    assert_eq!(builder.violation(CLEAN_START_DISCARDS).message, Some(message));
+    builder.holds(&[DISCARD_AT_EXPIRY, UNSUBSCRIBE_STOPS]);
 }
 
 #[test]
@@ -36,9 +40,9 @@ fn a_pubrel_of_a_discarded_session_is_found() {
     builder.closes(bob, Closer::Network);
     let connect = clean(&builder, bob);
     builder.join_as(bob, connect, false);
-    builder.holds(&[18]);
+    builder.holds(&[CLEAN_START_DISCARDS]);
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
-    builder.violation(18);
+    builder.violation(CLEAN_START_DISCARDS);
 }
 
 #[test]
@@ -52,9 +56,9 @@ fn a_pubrel_is_owed_for_each_message_that_is_withheld_and_for_no_other() {
     builder.join_as(bob, connect, true);
     builder.drops(bob, message, DropReason::NotAuthorized);
     builder.got(bob, Packet::PubRel(Ack::ok(1)));
-    builder.holds(&[18]);
+    builder.holds(&[CLEAN_START_DISCARDS]);
     builder.got(bob, Packet::PubRel(Ack::ok(2)));
-    builder.violation(18);
+    builder.violation(CLEAN_START_DISCARDS);
 }
 
 #[test]
@@ -65,8 +69,8 @@ fn a_session_that_is_not_resumed_is_found() {
     builder.starts();
     let connect = builder.connect_of(bob);
     builder.join_as(bob, connect, false);
-    assert_eq!(builder.violation(19).client, Some(bob));
-    assert_eq!(builder.violation(22).client, Some(bob));
+    assert_eq!(builder.violation(RESUME).client, Some(bob));
+    assert_eq!(builder.violation(KEEP_UNTIL_EXPIRY).client, Some(bob));
 }
 
 #[test]
@@ -75,8 +79,8 @@ fn a_session_that_a_takeover_forgets_is_found() {
     let bob = builder.durable("bob");
     let connect = builder.connect_of(bob);
     builder.join_as(bob, connect, false);
-    assert_eq!(builder.violation(19).client, Some(bob));
-    builder.holds(&[22]);
+    assert_eq!(builder.violation(RESUME).client, Some(bob));
+    builder.holds(&[KEEP_UNTIL_EXPIRY]);
 }
 
 #[test]
@@ -89,7 +93,7 @@ fn a_session_may_be_gone_after_an_unanswered_clean_start() {
     builder.closes(bob, Closer::Network);
     let connect = builder.connect_of(bob);
     builder.join_as(bob, connect, false);
-    builder.holds(&[19, 20, 22, 23]);
+    builder.holds(&[RESUME, SESSION_PRESENT_TRUE, KEEP_UNTIL_EXPIRY, DISCARD_AT_EXPIRY]);
 }
 
 #[test]
@@ -99,13 +103,13 @@ fn session_present_for_nobody_is_found() {
     builder.closes(bob, Closer::Network);
     let connect = clean(&builder, bob);
     builder.join_as(bob, connect, true);
-    assert_eq!(builder.violation(20).client, Some(bob));
+    assert_eq!(builder.violation(SESSION_PRESENT_TRUE).client, Some(bob));
 
     let mut builder = HistoryBuilder::new();
     let bob = builder.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
     let connect = builder.connect_of(bob);
     builder.join_as(bob, connect, true);
-    assert_eq!(builder.violation(20).client, Some(bob));
+    assert_eq!(builder.violation(SESSION_PRESENT_TRUE).client, Some(bob));
 }
 
 #[test]
@@ -116,18 +120,18 @@ fn a_session_that_was_to_end_with_its_connection_is_not_present() {
     builder.wait_ms(2_000);
     let connect = Connect { clean_start: false, ..builder.connect_of(bob) };
     builder.join_as(bob, connect, true);
-    assert_eq!(builder.violation(20).client, Some(bob));
+    assert_eq!(builder.violation(SESSION_PRESENT_TRUE).client, Some(bob));
 }
 
 #[test]
 fn an_expired_session_is_not_present_and_one_that_has_time_left_is() {
     for (away_ms, present, broken) in [
-        (20_000, true, Some(23)),
+        (20_000, true, Some(DISCARD_AT_EXPIRY)),
         (20_000, false, None),
-        (500, false, Some(22)),
+        (500, false, Some(KEEP_UNTIL_EXPIRY)),
         (500, true, None),
         (3_000, true, None),
-        (5_000, true, Some(23)),
+        (5_000, true, Some(DISCARD_AT_EXPIRY)),
     ] {
         let mut builder = HistoryBuilder::new();
         let bob =
@@ -138,8 +142,8 @@ fn an_expired_session_is_not_present_and_one_that_has_time_left_is() {
         builder.wait_ms(away_ms);
         builder.join_as(bob, connect, present);
         match broken {
-            Some(number) => assert_eq!(builder.violation(number).client, Some(bob)),
-            None => builder.holds(&[19, 20, 22, 23]),
+            Some(checker) => assert_eq!(builder.violation(checker).client, Some(bob)),
+            None => builder.holds(&[RESUME, SESSION_PRESENT_TRUE, KEEP_UNTIL_EXPIRY, DISCARD_AT_EXPIRY]),
         }
     }
 }
@@ -160,7 +164,7 @@ fn a_session_is_kept_from_the_last_ping_that_was_answered() {
         }
         builder.closes(bob, Closer::Network);
         builder.join_as(bob, connect, false);
-        assert_eq!(builder.verdict(22).violation().is_some(), answers == 2);
+        assert_eq!(builder.verdict(KEEP_UNTIL_EXPIRY).violation().is_some(), answers == 2);
     }
 }
 
@@ -177,8 +181,8 @@ fn a_message_of_an_expired_session_is_found() {
     builder.join_as(bob, connect, false);
     let message = builder.says(alice, "t", QOS1);
     builder.takes(bob, message, 1);
-    assert_eq!(builder.violation(23).message, Some(message));
-    builder.holds(&[18, 26]);
+    assert_eq!(builder.violation(DISCARD_AT_EXPIRY).message, Some(message));
+    builder.holds(&[CLEAN_START_DISCARDS, UNSUBSCRIBE_STOPS]);
 }
 
 #[test]
@@ -186,10 +190,10 @@ fn the_expiry_of_a_goodbye_that_was_heard_counts_and_no_other() {
     // Each case holds the expiry in CONNECT, the expiry in DISCONNECT, whether the session is
     // present five seconds later, and the invariant that this breaks.
     let cases = [
-        (3_600, 0, true, Some(20)),
-        (3_600, 2, true, Some(23)),
+        (3_600, 0, true, Some(SESSION_PRESENT_TRUE)),
+        (3_600, 2, true, Some(DISCARD_AT_EXPIRY)),
         (3_600, 2, false, None),
-        (2, 3_600, false, Some(22)),
+        (2, 3_600, false, Some(KEEP_UNTIL_EXPIRY)),
         (2, 3_600, true, None),
     ];
     for (first_s, then_s, session_present, broken) in cases {
@@ -205,8 +209,8 @@ fn the_expiry_of_a_goodbye_that_was_heard_counts_and_no_other() {
         builder.wait_ms(5_000);
         builder.join_as(alice, builder.connect_of(alice), session_present);
         match broken {
-            Some(number) => drop(builder.violation(number)),
-            None => builder.holds(&[19, 20, 22, 23]),
+            Some(checker) => drop(builder.violation(checker)),
+            None => builder.holds(&[RESUME, SESSION_PRESENT_TRUE, KEEP_UNTIL_EXPIRY, DISCARD_AT_EXPIRY]),
         }
     }
 }

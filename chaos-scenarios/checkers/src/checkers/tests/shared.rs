@@ -1,4 +1,6 @@
+use crate::checkers::delivery::{ACK_OWNED, NO_SILENT_DROP};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
+use crate::checkers::shared::SHARED_ONCE;
 use broker_core::FeatureLevel;
 use broker_core::event::DropReason;
 use broker_core::ids::NodeId;
@@ -23,8 +25,8 @@ fn one_member_is_enough_and_none_is_too_few() {
     builder.takes(carol, one, 1);
     let none = builder.says(alice, "t", QOS1);
     builder.ends();
-    builder.holds(&[34]);
-    assert_eq!(builder.violation(1).message, Some(none));
+    builder.holds(&[SHARED_ONCE]);
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(none));
 }
 
 #[test]
@@ -32,9 +34,9 @@ fn two_members_with_one_message_are_found() {
     let (mut builder, [alice, bob, carol]) = a_group(QOS2);
     let message = builder.says(alice, "t", QOS1);
     builder.takes(bob, message, 1);
-    builder.holds(&[34]);
+    builder.holds(&[SHARED_ONCE]);
     builder.takes(carol, message, 1);
-    assert_eq!(builder.violation(34).message, Some(message));
+    assert_eq!(builder.violation(SHARED_ONCE).message, Some(message));
 }
 
 #[test]
@@ -48,8 +50,8 @@ fn what_a_member_that_ended_did_not_acknowledge_may_go_to_another() {
         builder.join_as(bob, clean, false);
         builder.takes(carol, message, 1);
         match legal {
-            true => builder.holds(&[34]),
-            false => assert_eq!(builder.violation(34).message, Some(message)),
+            true => builder.holds(&[SHARED_ONCE]),
+            false => assert_eq!(builder.violation(SHARED_ONCE).message, Some(message)),
         }
     }
 }
@@ -62,7 +64,7 @@ fn what_a_member_that_stays_has_not_acknowledged_yet_stays_with_it() {
     builder.closes(bob, Closer::Network);
     builder.join(bob);
     builder.takes(carol, message, 1);
-    assert_eq!(builder.violation(34).message, Some(message));
+    assert_eq!(builder.violation(SHARED_ONCE).message, Some(message));
 }
 
 #[test]
@@ -72,11 +74,11 @@ fn what_a_member_acknowledged_is_not_given_away_when_it_leaves() {
     builder.takes(bob, message, 1);
     builder.unsubscribes(bob, GROUP);
     builder.takes(carol, message, 1);
-    assert_eq!(builder.violation(34).message, Some(message));
+    assert_eq!(builder.violation(SHARED_ONCE).message, Some(message));
 
     // In a crash the broker may forget the acknowledgement.
     builder.goes_down(NodeDown::Killed, &[bob, carol]);
-    builder.holds(&[34]);
+    builder.holds(&[SHARED_ONCE]);
 }
 
 #[test]
@@ -89,7 +91,7 @@ fn a_member_that_stood_still_may_read_late_what_was_given_to_another() {
     builder.takes(carol, message, 1);
     builder.hears(bob, message, 1);
     builder.closes(bob, Closer::Broker);
-    builder.holds(&[34]);
+    builder.holds(&[SHARED_ONCE]);
 }
 
 #[test]
@@ -104,10 +106,10 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
         builder.drops(bob, message, DropReason::SessionEnded);
         builder.ends();
         match excused {
-            true => builder.holds(&[1, 2]),
+            true => builder.holds(&[ACK_OWNED, NO_SILENT_DROP]),
             // A loss is not reported: the message reached one member of the group (Bob), although he did not
             // acknowledge it.
-            false => builder.holds(&[1]),
+            false => builder.holds(&[ACK_OWNED]),
         }
     }
     let (mut builder, [alice, bob, _]) = a_group(QOS1);
@@ -117,7 +119,7 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
     builder.join_as(bob, clean, false);
     builder.drops(bob, message, DropReason::SessionEnded);
     builder.ends();
-    assert_eq!(builder.violation(1).message, Some(message));
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(message));
 }
 
 #[test]
@@ -134,8 +136,8 @@ fn an_unauthorized_member_excuses_a_loss_only_below_level_3() {
         builder.push(report(FeatureLevel::NEWEST));
         builder.ends();
         match level == FeatureLevel::NEWEST {
-            true => assert_eq!(builder.violation(1).message, Some(message)),
-            false => builder.holds(&[1, 2]),
+            true => assert_eq!(builder.violation(ACK_OWNED).message, Some(message)),
+            false => builder.holds(&[ACK_OWNED, NO_SILENT_DROP]),
         }
     }
 }

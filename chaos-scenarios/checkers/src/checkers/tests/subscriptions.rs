@@ -1,3 +1,5 @@
+use crate::checkers::client::subscriptions::{OVERLAP_AND_IDS, UNSUBSCRIBE_STOPS};
+use crate::checkers::delivery::{ACK_OWNED, SUBACK_EFFECTIVE};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use sim::history::{Granted, Packet, Publish, Subscribe, Subscription};
 
@@ -9,10 +11,10 @@ fn what_is_sent_after_unsuback_is_found_and_what_was_sent_before_is_not() {
     let before = builder.says(alice, "t", QOS1);
     builder.unsubscribes(bob, "t");
     builder.takes(bob, before, 1);
-    builder.holds(&[26]);
+    builder.holds(&[UNSUBSCRIBE_STOPS]);
     let after = builder.says(alice, "t", QOS1);
     builder.takes(bob, after, 2);
-    assert_eq!(builder.violation(26).message, Some(after));
+    assert_eq!(builder.violation(UNSUBSCRIBE_STOPS).message, Some(after));
 }
 
 #[test]
@@ -22,11 +24,11 @@ fn what_nobody_asked_for_is_found() {
     builder.subscribes(bob, "t", QOS1);
     let message = builder.says(alice, "u", QOS1);
     builder.takes(bob, message, 1);
-    assert_eq!(builder.violation(26).message, Some(message));
+    assert_eq!(builder.violation(UNSUBSCRIBE_STOPS).message, Some(message));
 }
 
 #[test]
-fn a_filter_that_is_none_excuses_nothing_for_those_beside_it() {
+fn an_invalid_filter_does_not_exempt_the_other_filters_of_its_packet() {
     let mut builder = HistoryBuilder::new();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     let filters = vec![Subscription::plain("t/#/u", QOS1), Subscription::plain("t", QOS1)];
@@ -34,7 +36,7 @@ fn a_filter_that_is_none_excuses_nothing_for_those_beside_it() {
     builder.got(bob, Packet::SubAck(Granted { id: 7, reasons: vec![0x8F, 1] }));
     let lost = builder.says(alice, "t", QOS1);
     builder.ends();
-    assert_eq!(builder.violation(1).message, Some(lost));
+    assert_eq!(builder.violation(ACK_OWNED).message, Some(lost));
 }
 
 #[test]
@@ -46,12 +48,12 @@ fn overlapping_subscriptions_give_the_highest_qos_and_all_identifiers() {
     let message = builder.says(alice, "t/x", QOS2);
     let right = Publish { subscription_ids: vec![5, 4], ..builder.copy(message, 1) };
     builder.takes_as(bob, right);
-    builder.holds(&[35]);
+    builder.holds(&[OVERLAP_AND_IDS]);
 
     let message = builder.says(alice, "t/x", QOS2);
     let low = Publish { qos: QOS1, subscription_ids: vec![4, 5], ..builder.copy(message, 2) };
     builder.takes_as(bob, low);
-    assert_eq!(builder.violation(35).message, Some(message));
+    assert_eq!(builder.violation(OVERLAP_AND_IDS).message, Some(message));
 }
 
 #[test]
@@ -63,7 +65,7 @@ fn a_missing_identifier_is_found() {
     let message = builder.says(alice, "t/x", QOS1);
     let poor = Publish { subscription_ids: vec![5], ..builder.copy(message, 1) };
     builder.takes_as(bob, poor);
-    assert_eq!(builder.violation(35).message, Some(message));
+    assert_eq!(builder.violation(OVERLAP_AND_IDS).message, Some(message));
 }
 
 #[test]
@@ -72,9 +74,9 @@ fn a_message_that_comes_back_to_its_publisher_against_its_wish_is_found() {
     let alice = builder.durable("alice");
     builder.subscribes_with(alice, Subscription { no_local: true, ..Subscription::plain("t", QOS1) }, None);
     let message = builder.says(alice, "t", QOS0);
-    builder.holds(&[35, 1, 24]);
+    builder.holds(&[OVERLAP_AND_IDS, ACK_OWNED, SUBACK_EFFECTIVE]);
     builder.takes(alice, message, 0);
-    assert_eq!(builder.violation(35).message, Some(message));
+    assert_eq!(builder.violation(OVERLAP_AND_IDS).message, Some(message));
 }
 
 #[test]
@@ -87,5 +89,5 @@ fn subscriptions_that_change_meanwhile_are_not_judged() {
     builder.acknowledged(alice, message);
     let low = Publish { qos: QOS1, ..builder.copy(message, 1) };
     builder.takes_as(bob, low);
-    builder.holds(&[35]);
+    builder.holds(&[OVERLAP_AND_IDS]);
 }

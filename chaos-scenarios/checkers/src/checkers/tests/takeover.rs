@@ -1,3 +1,4 @@
+use crate::checkers::client::takeover::{FENCING, ONE_CONNECTION};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use broker_core::ids::ConnId;
 use sim::history::{Ack, ClientNo, Closer, Disconnect, Packet};
@@ -31,18 +32,18 @@ fn the_older_connection_is_closed_with_its_reason() {
 fn an_older_connection_that_stays_is_found() {
     let (mut builder, _, _) = alice_twice();
     builder.ends();
-    builder.violation(16);
+    builder.violation(ONE_CONNECTION);
 }
 
 #[test]
 fn another_reason_or_none_is_found() {
     let (mut builder, alice, old) = alice_twice();
     dismissed(&mut builder, alice, old, 0);
-    builder.violation(16);
+    builder.violation(ONE_CONNECTION);
 
     let (mut builder, alice, old) = alice_twice();
     builder.closes_conn(alice, old, Closer::Broker);
-    builder.violation(16);
+    builder.violation(ONE_CONNECTION);
 }
 
 #[test]
@@ -50,9 +51,9 @@ fn an_acknowledgement_after_the_takeover_is_found() {
     let (mut builder, alice, old) = alice_twice();
     let publish = sim::history::Publish { qos: QOS1, id: 3, topic: "t".into(), ..Default::default() };
     builder.push(sim::history::What::Sent { client: alice, conn: old, packet: Packet::Publish(publish) });
-    builder.holds(&[17]);
+    builder.holds(&[FENCING]);
     builder.got_on(alice, old, Packet::PubAck(Ack::ok(3)));
-    builder.violation(17);
+    builder.violation(FENCING);
 }
 
 #[test]
@@ -63,7 +64,7 @@ fn a_delivery_after_the_takeover_is_found() {
     let message = builder.says(bob, "t", QOS1);
     let publish = builder.copy(message, 1);
     builder.push(sim::history::What::Ignored { client: alice, conn: old, packet: Packet::Publish(publish) });
-    assert_eq!(builder.violation(17).message, Some(message));
+    assert_eq!(builder.violation(FENCING).message, Some(message));
 }
 
 #[test]
@@ -74,5 +75,5 @@ fn a_client_that_misbehaves_may_be_closed_for_that_first() {
     builder.sends(alice, Packet::Garbage { bytes: 3 });
     builder.join(alice);
     dismissed(&mut builder, alice, old, 0x81);
-    builder.holds(&[16]);
+    builder.holds(&[ONE_CONNECTION]);
 }

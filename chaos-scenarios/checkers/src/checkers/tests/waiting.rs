@@ -1,4 +1,6 @@
+use crate::checkers::delivery::HEARD_OUT;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
+use crate::checkers::waiting::ANSWERED_IN_TIME;
 use sim::history::{Closer, ConnAck, Packet};
 use sim::scenario::FaultKind;
 
@@ -14,7 +16,7 @@ fn a_request_that_is_answered_late_or_never_is_found() {
             builder.acknowledged(alice, message);
         }
         builder.ends();
-        assert_eq!(builder.violation(46).client, Some(alice), "answered: {answered}");
+        assert_eq!(builder.violation(ANSWERED_IN_TIME).client, Some(alice), "answered: {answered}");
     }
 }
 
@@ -30,7 +32,7 @@ fn whoever_waits_because_of_a_fault_or_leaves_has_nothing_to_complain_of() {
     builder.wait_ms(1_000);
     builder.leaves(alice, 0);
     builder.ends();
-    builder.holds(&[46]);
+    builder.holds(&[ANSWERED_IN_TIME]);
 }
 
 #[test]
@@ -50,8 +52,8 @@ fn a_client_that_is_never_let_in_is_found() {
         }
         builder.ends();
         match reason {
-            Some(0x87) => builder.holds(&[46]),
-            _ => assert_eq!(builder.violation(46).client, Some(alice), "{reason:?}"),
+            Some(0x87) => builder.holds(&[ANSWERED_IN_TIME]),
+            _ => assert_eq!(builder.violation(ANSWERED_IN_TIME).client, Some(alice), "{reason:?}"),
         }
     }
 }
@@ -75,8 +77,8 @@ fn what_was_sent_before_a_goodbye_must_arrive() {
             }
             builder.ends();
             match arrives {
-                true => builder.holds(&[47]),
-                false => assert_eq!(builder.violation(47).message, Some(message)),
+                true => builder.holds(&[HEARD_OUT]),
+                false => assert_eq!(builder.violation(HEARD_OUT).message, Some(message)),
             }
         }
     }
@@ -95,8 +97,8 @@ fn whoever_asks_for_much_at_once_waits_for_each_answer_and_not_longer() {
         builder.acknowledged(alice, messages[1]);
         builder.ends();
         match last_ms {
-            2_000 => builder.holds(&[46]),
-            _ => assert_eq!(builder.violation(46).client, Some(alice)),
+            2_000 => builder.holds(&[ANSWERED_IN_TIME]),
+            _ => assert_eq!(builder.violation(ANSWERED_IN_TIME).client, Some(alice)),
         }
     }
 }

@@ -1,4 +1,5 @@
 use crate::architectures;
+use crate::checkers::client::wills::{WILL_SENT, WILL_SUPPRESSED};
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use broker_core::event::{DropReason, Event, SessionEnd};
 use broker_core::ids::{NodeId, WriteId};
@@ -25,12 +26,12 @@ fn a_will_that_is_never_sent_is_found() {
         let (mut builder, alice, _, will) = alice_has_a_will(0);
         builder.closes(alice, close);
         builder.ends();
-        assert_eq!(builder.violation(29).message, Some(will));
+        assert_eq!(builder.violation(WILL_SENT).message, Some(will));
     }
     let (mut builder, alice, _, will) = alice_has_a_will(0);
     builder.leaves(alice, 4);
     builder.ends();
-    assert_eq!(builder.violation(29).message, Some(will));
+    assert_eq!(builder.violation(WILL_SENT).message, Some(will));
 }
 
 #[test]
@@ -44,11 +45,11 @@ fn a_will_that_its_subscriber_may_not_read_needs_a_drop_record() {
     builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
     builder.closes(alice, Closer::Client);
     builder.ends();
-    assert_eq!(builder.violation(29).message, Some(will));
+    assert_eq!(builder.violation(WILL_SENT).message, Some(will));
     let (client_id, reason) = (Some("bob".into()), DropReason::NotAuthorized);
     let event = Event::Dropped { client_id, topic: "w".into(), payload: will.payload(0), reason };
     builder.push(What::Broker { node: NodeId(1), event });
-    builder.holds(&[29]);
+    builder.holds(&[WILL_SENT]);
 }
 
 #[test]
@@ -71,7 +72,7 @@ fn a_qos0_will_is_owed_only_to_a_connected_subscriber() {
             builder.join(bob);
         }
         builder.ends();
-        assert_eq!(builder.verdict(29).violation().is_some(), is_connected);
+        assert_eq!(builder.verdict(WILL_SENT).violation().is_some(), is_connected);
     }
 }
 
@@ -88,7 +89,7 @@ fn a_will_that_a_crash_of_the_node_calls_for_is_sent_once() {
         builder.ends();
         match copies {
             1 => builder.is_fine(),
-            _ => assert_eq!(builder.violation(29).message, Some(will), "{copies} copies"),
+            _ => assert_eq!(builder.violation(WILL_SENT).message, Some(will), "{copies} copies"),
         }
     }
 }
@@ -98,9 +99,9 @@ fn a_will_is_not_sent_after_an_orderly_goodbye() {
     let (mut builder, alice, bob, will) = alice_has_a_will(0);
     builder.leaves(alice, 0);
     builder.wait_ms(3_000);
-    builder.holds(&[29, 30]);
+    builder.holds(&[WILL_SENT, WILL_SUPPRESSED]);
     builder.takes(bob, will, 1);
-    assert_eq!(builder.violation(30).message, Some(will));
+    assert_eq!(builder.violation(WILL_SUPPRESSED).message, Some(will));
 }
 
 #[test]
@@ -112,7 +113,7 @@ fn a_goodbye_that_may_not_have_arrived_excuses_both() {
     builder.join(bob);
     builder.takes(bob, will, 1);
     builder.ends();
-    builder.holds(&[29, 30]);
+    builder.holds(&[WILL_SENT, WILL_SUPPRESSED]);
 }
 
 #[test]
@@ -122,9 +123,9 @@ fn a_will_is_not_sent_if_its_client_is_back_within_the_delay() {
     builder.wait_ms(1_000);
     builder.join(alice);
     builder.wait_ms(10_000);
-    builder.holds(&[29, 30]);
+    builder.holds(&[WILL_SENT, WILL_SUPPRESSED]);
     builder.takes(bob, will, 1);
-    assert_eq!(builder.violation(30).message, Some(will));
+    assert_eq!(builder.violation(WILL_SUPPRESSED).message, Some(will));
 }
 
 #[test]
@@ -143,7 +144,7 @@ fn a_delayed_will_that_is_never_sent_is_found() {
     let (mut builder, alice, _, will) = alice_has_a_will(2);
     builder.closes(alice, Closer::Network);
     builder.ends();
-    assert_eq!(builder.violation(29).message, Some(will));
+    assert_eq!(builder.violation(WILL_SENT).message, Some(will));
 }
 
 #[test]
@@ -151,7 +152,7 @@ fn the_session_that_goes_on_takes_the_will_back_also_in_a_takeover() {
     let (mut builder, alice, bob, will) = alice_has_a_will(5);
     builder.join(alice);
     builder.takes(bob, will, 1);
-    assert_eq!(builder.violation(30).message, Some(will));
+    assert_eq!(builder.violation(WILL_SUPPRESSED).message, Some(will));
 }
 
 #[test]
@@ -192,7 +193,7 @@ fn only_a_second_session_at_another_federated_node_lets_the_will_be_sent() {
             }
         }
         builder.takes(bob, tag, 1);
-        let holds = builder.verdict(30).violation().is_none();
+        let holds = builder.verdict(WILL_SUPPRESSED).violation().is_none();
         assert_eq!(holds, may_be_sent, "{name}, back at node {back_at}, first node down: {is_down}");
     }
 }
@@ -206,8 +207,8 @@ fn a_will_that_comes_long_after_its_delay_is_found_unless_there_was_more_to_rece
         builder.takes(bob, will, 1);
         builder.ends();
         match is_late {
-            true => assert_eq!(builder.violation(29).message, Some(will)),
-            false => builder.holds(&[29, 30]),
+            true => assert_eq!(builder.violation(WILL_SENT).message, Some(will)),
+            false => builder.holds(&[WILL_SENT, WILL_SUPPRESSED]),
         }
     }
 }
@@ -221,8 +222,8 @@ fn a_will_is_due_although_its_client_came_back_if_that_was_after_the_delay() {
         builder.join(alice);
         builder.ends();
         match is_due {
-            true => assert_eq!(builder.violation(29).message, Some(will)),
-            false => builder.holds(&[29, 30]),
+            true => assert_eq!(builder.violation(WILL_SENT).message, Some(will)),
+            false => builder.holds(&[WILL_SENT, WILL_SUPPRESSED]),
         }
     }
 }
@@ -242,7 +243,11 @@ fn the_will_of_a_refused_connect_is_found() {
         }
         builder.closes(alice, Closer::Broker);
         builder.takes(bob, tag, 1);
-        assert_eq!(builder.verdict(30).violation().is_some(), reason.is_some(), "CONNACK {reason:?}");
+        assert_eq!(
+            builder.verdict(WILL_SUPPRESSED).violation().is_some(),
+            reason.is_some(),
+            "CONNACK {reason:?}"
+        );
     }
 }
 
@@ -262,8 +267,8 @@ fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_conne
         builder.push(What::Broker { node: NodeId(1), event });
         builder.ends();
         match is_due {
-            true => assert_eq!(builder.violation(29).message, Some(will)),
-            false => builder.holds(&[29]),
+            true => assert_eq!(builder.violation(WILL_SENT).message, Some(will)),
+            false => builder.holds(&[WILL_SENT]),
         }
     }
 }
@@ -278,7 +283,7 @@ fn a_later_connack_makes_a_will_due_unless_it_resumes_the_session_within_the_del
         builder.closes(alice, Closer::Client);
         builder.join_as(alice, Connect { clean_start: !resumes, ..builder.connect_of(alice) }, resumes);
         builder.ends();
-        let missing = builder.verdict(29).violation().and_then(|violation| violation.message);
+        let missing = builder.verdict(WILL_SENT).violation().and_then(|violation| violation.message);
         assert_eq!(missing, is_due.then_some(will), "{delay_s} {resumes}");
     }
 }
@@ -300,7 +305,7 @@ fn the_reported_end_of_a_session_makes_its_will_due() {
             builder.push(What::Broker { node: NodeId(1), event });
         }
         builder.ends();
-        let missing = builder.verdict(29).violation().and_then(|violation| violation.message);
+        let missing = builder.verdict(WILL_SENT).violation().and_then(|violation| violation.message);
         assert_eq!(missing, has_ended.then_some(tag));
     }
 }

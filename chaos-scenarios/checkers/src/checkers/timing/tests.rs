@@ -2,6 +2,7 @@
 
 use super::presence::PRESENCE_CURRENT;
 use super::{deliveries, elections, packet_order, requests, timers};
+use crate::checkers::causes::CLOSE_JUSTIFIED;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::{Checker, Verdict};
 use crate::model::Model;
@@ -115,7 +116,11 @@ fn a_node_in_a_healthy_majority_keeps_its_lease_whatever_the_leader_suffers() {
         run.got(client, Packet::Disconnect(Disconnect { reason: 0x89, session_expiry_s: None }));
         run.closes(client, Closer::Broker);
         run.push(What::Healed);
-        assert_eq!(run.verdict(52).violation().is_none(), is_justified, "level {level}, {fault:?}");
+        assert_eq!(
+            run.verdict(CLOSE_JUSTIFIED).violation().is_none(),
+            is_justified,
+            "level {level}, {fault:?}"
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests the outages that justify a close for an expired lease.
 
-use super::{CLOSES, cluster, disconnect, holds};
+use super::{CLOSE_JUSTIFIED, cluster, disconnect, holds};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::META;
@@ -16,7 +16,7 @@ fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
         run.fault(FaultKind::Isolate { node: NodeId(isolated) }, lasts_ms);
         run.wait_ms(after_ms);
         disconnect(&mut run, client, 0x89);
-        assert_eq!(holds(&run, CLOSES), is_justified, "{isolated} {lasts_ms} {after_ms}");
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{isolated} {lasts_ms} {after_ms}");
     }
 }
 
@@ -35,7 +35,7 @@ fn an_expired_lease_closes_idle_connections_too() {
                 run.got(other, Packet::PingResp);
             }
         }
-        assert_eq!(holds(&run, CLOSES), !is_answered);
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), !is_answered);
     }
 }
 
@@ -50,7 +50,7 @@ fn a_small_disk_is_an_outage_only_once_it_is_full() {
         }
         run.wait_ms(10_000);
         disconnect(&mut run, client, 0x89);
-        assert_eq!(holds(&run, CLOSES), is_full);
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_full);
     }
 }
 
@@ -69,7 +69,7 @@ fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
         run.wait_ms(gap_ms);
         run.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
         disconnect(&mut run, client, 0x89);
-        assert_eq!(holds(&run, CLOSES), is_justified, "{shard:?} {gap_ms} {lasts_ms}");
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{shard:?} {gap_ms} {lasts_ms}");
     }
 }
 
@@ -82,5 +82,5 @@ fn a_lease_cannot_expire_just_after_a_restart() {
     let client = run.durable("client");
     run.wait_ms(1_000);
     disconnect(&mut run, client, 0x89);
-    assert!(!holds(&run, CLOSES));
+    assert!(!holds(&run, CLOSE_JUSTIFIED));
 }

@@ -1,6 +1,6 @@
 //! Refusals and closes that depend on the cluster's feature level.
 
-use super::{CLOSES, NACKS, NODE, QOS2, cluster, disconnect, holds};
+use super::{CLOSE_JUSTIFIED, NACK_JUSTIFIED, NODE, QOS2, cluster, disconnect, holds};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -19,7 +19,7 @@ fn a_resend_releases_its_packet_identifier_only_at_level_1() {
         run.got(client, Packet::PubRec(Ack::ok(3)));
         run.sends(client, Packet::PubRel(Ack::ok(3)));
         run.got(client, Packet::PubComp(Ack { id: 3, reason: 0x92 }));
-        assert_eq!(holds(&run, NACKS), level == FeatureLevel::FIRST);
+        assert_eq!(holds(&run, NACK_JUSTIFIED), level == FeatureLevel::FIRST);
     }
 }
 
@@ -38,6 +38,6 @@ fn a_connection_is_taken_over_by_its_own_query_only_below_level_3_and_after_a_re
             run.push(What::Broker { node: NodeId(next_leader), event: Event::Leading { shard, term: 4 } });
         }
         disconnect(&mut run, client, 0x8E);
-        assert_eq!(holds(&run, CLOSES), is_justified, "{level:?} {next_leader}");
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{level:?} {next_leader}");
     }
 }

@@ -1,6 +1,6 @@
 //! Tests that a node's own report narrows the causes of a close, but is no cause itself.
 
-use super::{CLOSES, NODE, cluster, holds};
+use super::{CLOSE_JUSTIFIED, NODE, cluster, holds};
 use broker_core::event::Event;
 use sim::history::{Closer, What};
 use sim::scenario::FaultKind;
@@ -15,6 +15,6 @@ fn a_close_without_a_disconnect_needs_the_cause_of_the_reported_code() {
         let event = Event::Disconnected { conn: run.conn(client), client_id: None, code, why: String::new() };
         run.push(What::Broker { node: NODE, event });
         run.closes(client, Closer::Broker);
-        assert_eq!(holds(&run, CLOSES), is_justified, "{isolated_ms} {code}");
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{isolated_ms} {code}");
     }
 }

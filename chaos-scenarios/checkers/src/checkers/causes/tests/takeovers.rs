@@ -1,6 +1,6 @@
 //! Takeovers by a CONNECT that its client has abandoned.
 
-use super::{CLOSES, disconnect, holds, single_node};
+use super::{CLOSE_JUSTIFIED, disconnect, holds, single_node};
 use broker_core::limits::Limits;
 use sim::history::{Closer, NodeDown, Version, What};
 use sim::scenario::{ClientSpec, Direction, FaultKind};
@@ -21,7 +21,7 @@ fn an_abandoned_connect_outlives_a_restart_only_if_the_network_delays_it() {
         run.push(What::FaultEnded { fault });
         run.join(client);
         disconnect(&mut run, client, 0x8E);
-        assert_eq!(holds(&run, CLOSES), is_justified, "{direction:?}");
+        assert_eq!(holds(&run, CLOSE_JUSTIFIED), is_justified, "{direction:?}");
     }
 }
 
@@ -35,5 +35,5 @@ fn a_connect_to_a_stopped_node_takes_nothing_over() {
     run.starts();
     run.join(client);
     disconnect(&mut run, client, 0x8E);
-    assert!(!holds(&run, CLOSES));
+    assert!(!holds(&run, CLOSE_JUSTIFIED));
 }
