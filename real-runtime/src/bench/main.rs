@@ -7,7 +7,9 @@ mod experiments;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    match experiments::run(&args::parse()) {
+    let args = args::parse();
+    real_runtime::internal::commands::build_profile::note_unless_release();
+    match experiments::run(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             eprintln!("bench: {failure}");

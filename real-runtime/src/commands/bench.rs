@@ -141,7 +141,9 @@ fn number(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u32, ValueError
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    quorate_loadgen::run(&request(options, std::env::var_os(PASSWORD_VARIABLE))?)
+    let request = request(options, std::env::var_os(PASSWORD_VARIABLE))?;
+    super::build_profile::note_unless_release();
+    quorate_loadgen::run(&request)
 }
 
 /// Builds the benchmark request from the command line. `password` is the value from the

@@ -31,6 +31,7 @@ mod top;
 // Helper modules that several subcommands share.
 mod admin;
 mod args;
+pub mod build_profile;
 mod help;
 mod invitation;
 mod node_selector;
@@ -151,8 +152,12 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
     let Some(subcommand) = &cli.command else { return dev::run(&dev::DevArgs::default()) };
     match subcommand {
         Command::Dev(options) => dev::execute(options),
-        Command::Prepare(options) => prepare::execute(options),
-        Command::Install(options) => install::execute(options),
+        Command::Prepare(options) => {
+            prepare::execute(options).inspect(|()| build_profile::note_unless_release())
+        }
+        Command::Install(options) => {
+            install::execute(options).inspect(|()| build_profile::note_unless_release())
+        }
         Command::Serve(options) => serve::execute(options),
         Command::Config(options) => config::execute(options),
         Command::Check(options) => check::execute(options),
