@@ -61,7 +61,8 @@ fn every_released_option_is_still_in_its_section() {
     let released = concat!(
         include_str!("../fixtures/0726505/programs/options.txt"),
         include_str!("../fixtures/8076adcb/programs/options.txt"),
-        include_str!("../fixtures/f3eb56d0/programs/options.txt")
+        include_str!("../fixtures/f3eb56d0/programs/options.txt"),
+        include_str!("../fixtures/8570a3e1/programs/options.txt")
     );
     let missing: Vec<&str> = released.lines().filter(|option| !options.contains(*option)).collect();
     assert!(missing.is_empty(), "`quorate config --markdown` lacks {missing:?}");

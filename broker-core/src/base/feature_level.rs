@@ -4,7 +4,7 @@
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
 //!
-//! Levels 1 to 4 are released, and must not change. New formats belong to level 5.
+//! Levels 1 to 5 are released, and must not change. The next new format starts level 6.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -6,7 +6,7 @@ use super::{chaos, read, root};
 #[test]
 fn every_command_takes_its_flags() {
     let list = |commit| read(root().join(format!("tests/fixtures/{commit}/programs/commands.txt")));
-    let commands = ["9b8caab", "8076adcb", "f3eb56d0"].map(list).concat();
+    let commands = ["9b8caab", "8076adcb", "f3eb56d0", "8570a3e1"].map(list).concat();
     for command in commands.lines().filter_map(|line| line.strip_prefix("chaos ")) {
         // With `--help` appended, `chaos` only validates the other arguments and runs nothing.
         let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();

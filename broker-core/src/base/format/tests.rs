@@ -57,7 +57,7 @@ pub(crate) fn hold<T: Debug>(
     let missing: Vec<String> = new.iter().map(line).filter(|line| !is_stored(line)).collect();
     assert!(
         missing.is_empty(),
-        "broker-core/tests/formats lacks these lines. Level 4 is released, so they belong in level-5.txt. \
+        "broker-core/tests/formats lacks these lines. Level 5 is released, so they belong in level-6.txt. \
          If there are others of the same name, {CHANGED}:\n{}",
         missing.join("\n")
     );
@@ -176,7 +176,7 @@ fn hex_of(chunks: &[Bytes]) -> String {
 fn released_levels_get_no_new_formats() {
     let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let counts = GOLDEN_FILES.map(|file| file.lines().filter(is_value).count());
-    assert_eq!(counts[..4], [301, 34, 71, 22], "a new format needs a new feature level");
+    assert_eq!(counts[..5], [301, 34, 71, 22, 23], "a new format needs a new feature level");
     assert_eq!(counts.len(), usize::from(FeatureLevel::NEWEST.number()), "each level has a golden file");
 }
 
