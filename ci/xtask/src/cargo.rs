@@ -75,36 +75,14 @@ fn build(args: &str, program: &'static str) -> Build {
     Build { command: cargo(&format!("build --quiet --locked {args}")), program, captures_errors: false }
 }
 
-/// Builds `chaos` exactly as `cargo test` does. Naming a test target makes cargo select the same features for
-/// the dependencies, so nothing is rebuilt.
-pub(crate) fn chaos_of_cargo_test() -> Build {
-    build(&format!("--profile test --bin chaos --test {INTEGRATION}"), "debug/chaos")
+/// The everyday build of `chaos`, which `cargo test` shares.
+pub(crate) fn chaos() -> Build {
+    build("--bin chaos", "debug/chaos")
 }
 
-/// Builds `chaos` without the tests, reusing the dependencies that `cargo test` compiled. Naming a test
-/// target makes cargo select the same features for them; `madsim` is named because it is empty in this build.
-pub(crate) fn chaos_of_workspace() -> Build {
-    build("--profile test --bin chaos --test madsim", "debug/chaos")
-}
-
-/// `chaos` with optimisation and assertions, without the dependencies of the tests.
-pub(crate) fn chaos_with_assertions() -> Build {
-    build("--profile test -p chaos-scenarios --bin chaos", "debug/chaos")
-}
-
-/// Builds `chaos` so that it rebuilds quickly after each patch to the node runtime: the crates that are
-/// recompiled every time are not optimised.
-pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
-    let mut build = if madsim { chaos_with_assertions() } else { chaos_of_workspace() };
-    if madsim {
-        build.command.args(["--config", "ci/madsim.toml"]);
-    }
-    for package in ["quorate-node", "chaos-scenarios"] {
-        for setting in ["opt-level=0", "incremental=true", "codegen-units=256"] {
-            build.command.arg("--config").arg(format!("profile.test.package.{package}.{setting}"));
-        }
-    }
-    build
+/// `chaos` as `cargo madsim` builds it: less optimised than [`chaos`], and with debug assertions in the core.
+pub(crate) fn madsim_chaos() -> Build {
+    build("--config ci/madsim.toml -p chaos-scenarios --bin chaos", "debug/chaos")
 }
 
 /// The release build of `quorate`. It avoids `-p`, which would give dependencies other features than in
@@ -121,15 +99,13 @@ pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBu
     Ok(target_dir().join(triple).join(program))
 }
 
-/// Builds a released version of `quorate`, reusing the dependencies that `cargo test` compiled. Naming a test
-/// target makes cargo select the same features for them; `odd_machines` is named because it needs only one
-/// small extra crate.
+/// Builds a released version of `quorate`, reusing the dependencies that `cargo test` compiled.
 pub(crate) fn released_quorate_on_test_dependencies() -> Build {
-    let mut build = build("--profile test --bin quorate --test odd_machines", "debug/quorate");
+    let mut build = build("--bin quorate", "debug/quorate");
     // Do not optimise the Raft crates: they depend on the workspace member `protobuf-build`, so their
     // compiled form cannot be reused anyway.
     for package in ["raft", "raft-proto"] {
-        build.command.arg("--config").arg(format!("profile.test.package.{package}.opt-level=0"));
+        build.command.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=0"));
     }
     build
 }
@@ -154,16 +130,6 @@ pub(crate) fn load_example() -> Build {
     build("--release -p broker-core --example load", "release/examples/load")
 }
 
-/// `chaos` as `cargo madsim` builds it: less optimised than in `cargo test`, and with debug assertions in the
-/// core.
-pub(crate) fn chaos_of_cargo_madsim() -> Result<PathBuf> {
-    build(
-        "--config ci/madsim.toml --profile test -p chaos-scenarios --bin chaos --test madsim",
-        "debug/chaos",
-    )
-    .run_in(Path::new("."), Path::new("target/madsim"))
-}
-
 /// The `switches` package of this workspace.
 pub(crate) fn switches() -> Result<PathBuf> {
     build("--manifest-path ci/xtask/Cargo.toml -p switches", "debug/switches")
@@ -178,6 +144,11 @@ pub(crate) fn check_core_as_json() -> Command {
 /// Type-checks the library and the programs of the package in the directory `package`.
 pub(crate) fn check(package: &str) -> Command {
     cargo(&format!("check --quiet --locked --manifest-path {package}/Cargo.toml"))
+}
+
+/// Type-checks the uses of all released public items.
+pub(crate) fn check_released_api() -> Command {
+    cargo("check --quiet --locked -p released-api --features checks")
 }
 
 /// Writes rustdoc's JSON output for the libraries `crates`. The format is unstable, hence `RUSTC_BOOTSTRAP`.

@@ -54,11 +54,8 @@ impl SharedBuild {
             eprintln!("building chaos with {} seeded bugs", bugs.len() - rejected.len());
             files::write(&manifest, "")?;
             // The build doubles as the type check, so the dependencies need no `cargo check`.
-            files::write(
-                &changes,
-                sandbox.plant_switched(&cargo::chaos_of_workspace().into_json_command())?,
-            )?;
-            files::copy(&sandbox.build(cargo::chaos_of_workspace())?, &chaos)?;
+            files::write(&changes, sandbox.plant_switched(&cargo::chaos().into_json_command())?)?;
+            files::copy(&sandbox.build(cargo::chaos())?, &chaos)?;
             files::write(&manifest, inputs(&bugs).into_iter().collect::<Vec<_>>().join("\n"))?;
         }
         let switched = Change::parse_all(&files::read(&changes)?)?.into_iter();
@@ -91,7 +88,7 @@ impl SharedBuild {
         eprintln!("{}: cannot be enabled at run time; building it separately", bug.name);
         self.sandbox.plant(bug)?;
         let chaos = self.sandbox.file(&format!("{}.chaos", bug.name));
-        match self.sandbox.build(cargo::chaos_of_workspace().capturing_errors()) {
+        match self.sandbox.build(cargo::chaos().capturing_errors()) {
             Ok(built) => files::copy(&built, &chaos)?,
             Err(Error::Command { stderr, .. }) if stderr.contains("could not compile") => {
                 files::write(self.sandbox.file(&format!("{}.err", bug.name)), &stderr)?;

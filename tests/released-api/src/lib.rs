@@ -14,3 +14,5 @@ mod release_0726505;
 mod release_8076adcb;
 #[rustfmt::skip]
 mod release_f3eb56d0;
+#[rustfmt::skip]
+mod release_8570a3e1;

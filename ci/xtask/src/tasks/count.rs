@@ -170,7 +170,7 @@ fn check_budgets(costs: &[Counters]) -> Result<()> {
 }
 
 fn check_growth() -> Result<()> {
-    let chaos = cargo::chaos_of_cargo_test().run()?;
+    let chaos = cargo::chaos().run()?;
     let check = |name: &&str| Command::new(&chaos).args(["check", &format!("instructions/{name}")]).run();
     process::parallel_map(&LINEAR, check).map(drop)
 }

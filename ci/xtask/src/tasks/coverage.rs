@@ -53,7 +53,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
     let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);
     let sandbox = Sandbox::with_rustc_wrapper("coverage", RUSTC_WRAPPER)?;
     sandbox.reset()?;
-    let chaos = sandbox.build(cargo::chaos_of_workspace())?;
+    let chaos = sandbox.build(cargo::chaos())?;
 
     let (profiles, merged) = (sandbox.file("profiles"), sandbox.file("merged.profdata"));
     files::remove_dir(&profiles)?;

@@ -14,7 +14,7 @@ Checks that two builds of the simulator produce the same traces.
 Usage: ci/determinism [SEEDS] [--against PATH]
 
 Replays SEEDS (default: 20) seeds, spread over all scenarios, in the build of `cargo test`,
-whose core has the release settings, and in the build of `cargo madsim`, whose core is less
+whose core is optimised, and in the build of `cargo madsim`, whose core is less
 optimised and has debug assertions. `cargo test` itself compares two runs of one build.
 
   --against PATH   compare with this chaos binary instead of the second build, for example
@@ -33,10 +33,13 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         return Err(Error::Usage(format!("--against: {} is not an executable file", path.display())));
     }
 
-    let tested = cargo::chaos_of_cargo_test().run()?;
+    let tested = cargo::chaos().run()?;
     let (other_name, other) = match against {
         Some(path) => (path.display().to_string(), path),
-        None => ("madsim build".to_owned(), cargo::chaos_of_cargo_madsim()?),
+        None => (
+            "madsim build".to_owned(),
+            cargo::madsim_chaos().run_in(Path::new("."), Path::new("target/madsim"))?,
+        ),
     };
     let scenarios = campaign::families(&tested)?;
     let runs = spread(seeds, &scenarios);

@@ -37,7 +37,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 /// Regenerates the directory of one example failure, and returns its row in the gallery's table.
 fn regenerate(sandbox: &Sandbox, entry: &str, bug: &SeededBug) -> Result<String> {
     sandbox.plant(bug)?;
-    let chaos = sandbox.build(cargo::chaos_with_assertions())?;
+    let chaos = sandbox.build(cargo::chaos())?;
     let summary = campaign::until_failure(&chaos, &bug.kind.campaign_options(), &sandbox.file(&bug.name))?;
     let failure = summary
         .failure

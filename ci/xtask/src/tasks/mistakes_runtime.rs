@@ -58,7 +58,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
 /// summary.
 fn search(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<Summary>> {
     let madsim = engine == "madsim";
-    let build = cargo::chaos_with_unoptimised_runtime(madsim);
+    let build = if madsim { cargo::madsim_chaos() } else { cargo::chaos() };
     let chaos = if madsim { sandbox.build_into(build, "madsim")? } else { sandbox.build(build)? };
     let mut last = None;
     // A run of `operations` is much longer than the others.

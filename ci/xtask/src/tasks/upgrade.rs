@@ -10,7 +10,7 @@ pub(super) const HELP: &str = "\
 Upgrades clusters of released commits to this tree under load.
 
 Usage: ci/upgrade [UPGRADES [COMMIT...]]
-       ci/upgrade --short
+       ci/upgrade --short [--all]
 
 Runs UPGRADES (default: 10) rolling upgrades from each COMMIT (default: every release). Three
 real nodes are replaced one by one, after a clean shutdown or `kill -9`, with more kills in
@@ -19,16 +19,21 @@ fails if a message was lost or duplicated. RELEASED=DIR uses the quorate in DIR 
 building it.
 
 --short runs one upgrade from the last release to the quorate of `cargo test`. It builds the
-release without optimisation, on the dependencies that `cargo test` has compiled.";
+release without optimisation, on the dependencies that `cargo test` has compiled. With --all, it
+does the same for every release.";
 
 pub(super) fn run(args: &[String]) -> Result<()> {
     if let [option, rest @ ..] = args
         && option == "--short"
     {
-        args::positional::<0>(rest)?;
-        return upgrade_test(released::LAST, released::build_unoptimised, 1)?
-            .env_remove("BROKER_UNDER_TEST")
-            .run();
+        let commits = match rest {
+            [] => &[released::LAST],
+            [all] if all == "--all" && released::prebuilt_dir().is_none() => released::COMMITS,
+            [.., other] => return Err(args::unexpected(other)),
+        };
+        return commits.iter().try_for_each(|commit| {
+            upgrade_test(commit, released::build_unoptimised, 1)?.env_remove("BROKER_UNDER_TEST").run()
+        });
     }
     let upgrades: u64 = args.first().map_or(Ok(10), |text| args::number("UPGRADES", text))?;
     let named: Vec<&str> = args.iter().skip(1).map(String::as_str).collect();

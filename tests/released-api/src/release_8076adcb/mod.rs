@@ -5,3 +5,4 @@ mod sans_io_sim;
 mod sim;
 mod real_runtime;
 mod chaos_scenarios;
+mod enums;

@@ -2,6 +2,7 @@
 //! that check from rustdoc's JSON output.
 
 mod checks;
+mod enums;
 mod rustdoc;
 mod syntax;
 
@@ -41,7 +42,7 @@ pub(super) fn run(args: &[String]) -> Result<()> {
         cargo::rustdoc_json(&crates).current_dir(&tree).env("CARGO_TARGET_DIR", &target_dir).run()?;
         generate(commit, &crates, &target_dir.join("doc"))?;
     }
-    cargo::check("tests/released-api").run()
+    cargo::check_released_api().run()
 }
 
 /// The local crates in the output of [`cargo::dependencies`]: [`CRATES`], and the internal crates that they
@@ -82,5 +83,9 @@ fn generate(commit: &str, crates: &[&str], json_dir: &Path) -> Result<()> {
             println!("  signature not checked, because it uses a type outside the stable API: {item}");
         }
     }
-    files::write(format!("{dir}/mod.rs"), header + &CRATES.map(|name| format!("mod {name};\n")).concat())
+    let enums =
+        enums::generate(&api, commit, &files::read(enums::EXEMPTIONS)?, &earlier_checks(commit, "enums")?);
+    files::write(format!("{dir}/enums.rs"), format!("{header}{enums}"))?;
+    let modules = CRATES.map(|name| format!("mod {name};\n")).concat();
+    files::write(format!("{dir}/mod.rs"), format!("{header}{modules}mod enums;\n"))
 }

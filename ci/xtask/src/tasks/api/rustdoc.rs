@@ -178,6 +178,7 @@ const THIRD_PARTY_MODULES: &[(&str, &str)] = &[
     ("proptest::strategy::", "proptest::strategy"),
     ("serde_core::de::", "serde::de"),
     ("serde_core::ser::", "serde::ser"),
+    ("std::os::unix::fs::", "std::os::unix::fs"),
     ("tokio::io::", "tokio::io"),
     ("tokio::net::", "tokio::net"),
     ("tokio::process::", "tokio::process"),
