@@ -116,12 +116,12 @@ fn other_jobs_read_the_blocks_that_are_left_to_them() {
     }
 }
 
-/// The code of a CI job that `.ci/run` starts, or of a directory of Rust tests, without comments.
+/// The code of a CI job that `ci/full` starts, or of a directory of Rust tests, without comments.
 fn job_sources(job: &str) -> String {
     let files = match job.strip_prefix("ci/") {
         Some(name) => {
-            let jobs = read(&root().join(".ci/run"));
-            assert!(jobs.split([' ', ';', '\n']).any(|word| word == name), ".ci/run does not run {job}");
+            let jobs = read(&root().join("ci/jobs.txt"));
+            assert!(jobs.split([' ', ';', '\n']).any(|word| word == name), "ci/full does not run {job}");
             let mut files = rust_files(&root().join("ci"));
             files.retain(|file| file.with_extension("").iter().any(|part| part == name));
             files.push(root().join(job));

@@ -21,10 +21,6 @@ use std::num::NonZeroUsize;
 use std::os::unix::process::parent_id;
 use std::path::Path;
 
-/// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[test]
 fn single_node() {
     let tasks = campaign::tasks(0, short_or_full(1_850, 2_000), None);
