@@ -1,5 +1,5 @@
 //! Checks that the generated parts of `docs/`, and the catalogues of `chaos list`, match the code.
-//! `UPDATE_DOCS=1 cargo test -p chaos-scenarios --test integration documents::` writes them anew.
+//! `UPDATE_DOCS=1 cargo test --test integration documents::` writes them anew.
 
 mod catalogues;
 mod promised;
@@ -57,7 +57,7 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
     let mut show = |arguments: &str, lines: usize| {
         let (_, printed) = chaos(&arguments.split(' ').collect::<Vec<_>>());
         let skipped = printed.lines().count().saturating_sub(lines);
-        let _ = writeln!(text, "$ cargo run --release --bin chaos -- {arguments}");
+        let _ = writeln!(text, "$ cargo run --bin chaos -- {arguments}");
         text.push_str(if skipped > 0 { "...\n" } else { "" });
         // The README shows the numbered records, and the other violations repeat the first.
         let is_elided = |line: &str| {

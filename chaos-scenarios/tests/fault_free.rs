@@ -15,7 +15,12 @@ fn assert_holds(kind: &str, seeds: Range<u64>) {
             let report = check
                 .run(seed, false, |_| unreachable!("no process is profiled"))
                 .expect("the process is running");
-            assert_eq!(report.violation, None, "chaos replay {check} {seed}\n{}", report.lines.join("\n"));
+            assert_eq!(
+                report.violation,
+                None,
+                "cargo run --bin chaos -- replay {check} {seed}\n{}",
+                report.lines.join("\n")
+            );
         }
     }
 }
@@ -58,7 +63,7 @@ fn cluster_delivers_whatever_a_single_node_delivers() {
         let report = check
             .run(seed, false, |_| unreachable!("no process is profiled"))
             .expect("the process is running");
-        assert_eq!(report.violation, None, "chaos replay {check} {seed}");
+        assert_eq!(report.violation, None, "cargo run --bin chaos -- replay {check} {seed}");
     }
 }
 

@@ -33,7 +33,11 @@ fn every_scenario_holds() {
         for seed in first..first + SEEDS_MAX {
             let run = trial::run(family, seed);
             if run.ending() != Ending::Holds {
-                failures.push(format!("chaos replay {} {seed}: {:?}", run.story, run.cause()));
+                failures.push(format!(
+                    "cargo run --bin chaos -- replay {} {seed}: {:?}",
+                    run.story,
+                    run.cause()
+                ));
             }
             messages += run.messages;
             if messages >= MESSAGES_MAX {

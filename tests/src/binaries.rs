@@ -48,10 +48,8 @@ fn fresh_binary(name: &str) -> PathBuf {
         let mut cargo = Command::new(env!("CARGO"));
         let folder = build_folder();
         // The profiles `dev` and `test` write to `debug`. Other profiles write to a folder of their own name.
-        let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
-        // Naming a test target makes cargo select the same features as `cargo test`, so the dependencies are
-        // not rebuilt.
-        cargo.args(["build", "--quiet", "--bin", name, "--test", "odd_machines"]);
+        let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("dev".as_ref());
+        cargo.args(["build", "--quiet", "--bin", name]);
         cargo.arg("--profile").arg(profile).current_dir(crate::sources::root());
         // Remove the variables that cargo sets for a test. They would make the build script of `ring` run
         // again.

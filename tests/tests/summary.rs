@@ -15,7 +15,7 @@ fn main() -> io::Result<()> {
     }
     if !cfg!(full_campaign) {
         eprintln!(
-            "These were the quick tests. `QUORATE_CAMPAIGN=full cargo test` runs all tests and seeds.\n"
+            "These were the quick tests. `QUORATE_CAMPAIGN=full cargo test --workspace` runs all tests and seeds.\n"
         );
     }
     Ok(())

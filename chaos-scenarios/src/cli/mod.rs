@@ -111,7 +111,10 @@ fn delegate_to_madsim_build(command: &Command) -> Option<Result<u8, String>> {
     );
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = std::process::Command::new(cargo);
-    command.args(["run", "--release", "--config", MADSIM, "-p", "chaos-scenarios", "--bin", "chaos", "--"]);
+    // With this program's own profile, a seed that failed in `cargo madsim` replays without another build.
+    let profile = if cfg!(debug_assertions) { "dev" } else { "release" };
+    command.args(["run", "--profile", profile, "--config", MADSIM]);
+    command.args(["-p", "chaos-scenarios", "--bin", "chaos", "--"]);
     let status = command.args(std::env::args_os().skip(1)).status();
     let run = status.map_err(|error| format!("cannot run cargo to build the engine madsim: {error}"));
     Some(run.map(|status| status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(CRASHED)))

@@ -1,7 +1,7 @@
 //! The tests for every engine except the simulator. Each run has a process of its own.
 
 use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
-use chaos_scenarios::run::campaign::{self, Task};
+use chaos_scenarios::run::campaign::{self, Summary, Task};
 use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
 use chaos_scenarios::run::engines::operations::{self, Case};
 use chaos_scenarios::run::engines::{Engine, subprocess};
@@ -24,12 +24,20 @@ fn tasks(engine: Engine, count: usize) -> Vec<Task> {
     tasks.filter(|task| engine.plays(task.story, task.seed)).take(count).collect()
 }
 
+/// Fails with the command that replays the first failed run.
+fn assert_no_failure(engine: Engine, summary: &Summary) {
+    if let Some(first) = summary.failures.first() {
+        let run = format!("--engine {} {} {}", engine.name(), first.story, first.seed);
+        panic!("{:#?}\ncargo run --bin chaos -- replay {run}", summary.failures);
+    }
+}
+
 /// Checks that every invariant holds in `count` runs.
 pub(crate) fn seeds_hold(engine: Engine, count: usize) {
     let perform = |task: &Task| subprocess::trial(program(), engine, task, &[]);
     let summary = campaign::run_by(&tasks(engine, count), cores(), perform, |_| {});
     println!("{}: {}", engine.name(), summary.line());
-    assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
+    assert_no_failure(engine, &summary);
     assert!(
         summary.messages > 100 * summary.seeds,
         "{} messages in {} runs",
@@ -48,7 +56,7 @@ pub(crate) fn operations_hold(engine: Engine, count: u32) {
     }));
     let (perform, mut trials) = (|task: &Task| subprocess::trial(program(), engine, task, &[]), Vec::new());
     let summary = campaign::run_by(&tasks, cores(), perform, |trial| trials.push(trial.clone()));
-    assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
+    assert_no_failure(engine, &summary);
     let mut judged = BTreeMap::<_, u32>::new();
     for (case, times) in trials.iter().flat_map(|trial| &trial.situations) {
         *judged.entry(*case).or_default() += times;

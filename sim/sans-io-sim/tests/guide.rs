@@ -99,7 +99,7 @@ fn the_examples_of_the_guide_print_the_documented_output() {
     let (passed, printed) = run_with(&project, "unsynced", &[("SIM_KEEP_GOING", "1"), ("SIM_SEEDS", "20")]);
     assert!(!passed && printed.contains(" of 20 runs fail, in 1 group:"), "{printed}");
     assert!(printed.contains("replay:     SIM_KEEP_GOING=1 SIM_SEED="), "{printed}");
-    // The `replicated_log` example takes two more builds and 10,000 unoptimised runs, so only CI runs it.
+    // The `replicated_log` example takes two more builds and 10,000 unoptimised runs, so only `ci/full` runs it.
     if env::var_os("QUORATE_CAMPAIGN").is_none_or(|length| length != "full") {
         return;
     }

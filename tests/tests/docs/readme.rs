@@ -133,7 +133,7 @@ fn the_cluster_example_works_without_any_option() {
     }
     let (_, section) = README.split_once("\n## Run a cluster\n").expect("the README has the section");
     let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let output = blocks.next().and_then(|block| block.strip_prefix("$ cargo run --release\n"));
+    let output = blocks.next().and_then(|block| block.strip_prefix("$ cargo run\n"));
     let mut commands = blocks.next().expect("the second block has the clients").to_owned();
 
     let folder = tempfile::tempdir().expect("a temporary directory can be created");

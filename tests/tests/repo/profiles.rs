@@ -1,29 +1,80 @@
-//! Checks the build profiles.
+//! Checks that running and testing share one build.
 
+use super::tidy::{WORKSPACE, cargo_tree};
+use std::collections::{BTreeMap, BTreeSet};
 use tests::sources::{read, root, rust_files};
 use toml::{Table, Value};
 
-fn profile(name: &str) -> Value {
-    let manifest: Table = read(&root().join("Cargo.toml")).parse().expect("the manifest is TOML");
-    manifest["profile"][name].clone()
+fn manifest(path: &str) -> Table {
+    read(&root().join(path)).parse().expect("the manifest is TOML")
 }
 
-/// `ci/count` relies on this, because it checks the growth of instructions in the test build.
+/// The feature sets with which cargo builds each package.
+fn features(selection: &[&str]) -> BTreeMap<String, BTreeSet<String>> {
+    let tree = cargo_tree(&[selection, &["--prefix", "none", "--format", "{p}|{f}"]].concat());
+    let mut features = BTreeMap::<_, BTreeSet<_>>::new();
+    for (package, enabled) in tree.lines().filter_map(|line| line.split_once('|')) {
+        features.entry(package.to_owned()).or_default().insert(enabled.trim_end_matches(" (*)").to_owned());
+    }
+    features
+}
+
+/// The names of the workspace's optimised packages.
+fn optimised_packages() -> BTreeSet<String> {
+    let manifest = manifest("Cargo.toml");
+    let is_ours = |name: &&String| {
+        manifest["workspace"]["dependencies"].get(name).and_then(|it| it.get("path")).is_some()
+    };
+    manifest["profile"]["dev"]["package"]
+        .as_table()
+        .expect("a table")
+        .keys()
+        .filter(is_ours)
+        .cloned()
+        .collect()
+}
+
 #[test]
-fn tests_compile_the_core_with_the_release_settings() {
-    let (release, test) = (profile("release"), profile("test"));
-    assert_eq!(release["package"].get("broker-core"), None);
-    for setting in ["opt-level", "codegen-units"] {
-        assert_eq!(test["package"]["broker-core"][setting], release[setting], "{setting}");
+fn tests_use_the_profile_of_cargo_run() {
+    assert_eq!(manifest("Cargo.toml")["profile"].get("test"), None);
+}
+
+#[test]
+fn tests_use_the_features_of_cargo_run() {
+    let of_programs = features(&["--edges", "no-dev"]);
+    assert!(of_programs.len() > 100, "`cargo tree` listed too few packages");
+    for selection in [&[][..], &WORKSPACE] {
+        let of_tests = features(selection);
+        for (package, enabled) in &of_programs {
+            assert_eq!(
+                &of_tests[package], enabled,
+                "`cargo test {selection:?}` would rebuild {package} and its dependents; enable the same \
+                 features in a normal dependency"
+            );
+        }
     }
 }
 
 #[test]
-fn a_profile_has_at_most_ten_package_overrides() {
-    for name in ["release", "test"] {
-        let overrides = profile(name)["package"].as_table().expect("the overrides are a table").len();
-        assert!(overrides <= 10, "the profile `{name}` has {overrides}");
-    }
+fn the_example_crate_has_the_everyday_profile() {
+    let example = manifest("chaos-scenarios/rendezvous/Cargo.toml");
+    assert_eq!(example["profile"]["dev"], manifest("Cargo.toml")["profile"]["dev"]);
+}
+
+#[test]
+fn cargo_unit_optimises_none_of_our_crates() {
+    let config = manifest(".cargo/config.toml");
+    let arguments = config["alias"]["unit"].as_array().expect("a list").iter().filter_map(Value::as_str);
+    let unoptimised = arguments
+        .filter_map(|it| it.strip_prefix("--config=profile.dev.package.")?.strip_suffix(".opt-level=0"));
+    assert_eq!(unoptimised.map(str::to_owned).collect::<BTreeSet<_>>(), optimised_packages());
+}
+
+#[test]
+fn the_gate_runs_the_unit_tests_of_the_optimised_crates() {
+    let script = read(&root().join("ci/unit"));
+    let tested = script.split("-p ").skip(1).map(|name| name.trim().to_owned());
+    assert_eq!(tested.collect::<BTreeSet<_>>(), optimised_packages());
 }
 
 #[test]

@@ -17,6 +17,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("sim/sans-io-sim/engine-tests", &["sans-io-sim"]),
     ("sim", &["broker-core", "sans-io-sim"]),
     ("real-runtime/heap", &[]),
+    ("real-runtime/quorate", &["quorate-version", "real-runtime"]),
     ("real-runtime/ledger", &[]),
     ("real-runtime/madsim", &[]),
     ("real-runtime/process", &[]),
@@ -77,6 +78,7 @@ const CRATES: &[(&str, &[&str])] = &[
         ],
     ),
     ("chaos-scenarios/campaign", &["chaos-scenarios", "quorate-testbed", "sim"]),
+    ("tests/released-api", &["broker-core", "chaos-scenarios", "real-runtime", "sans-io-sim", "sim"]),
     (
         "tests",
         &[
@@ -129,6 +131,10 @@ const SEVERAL_VERSIONS: [(&str, &str); 9] = [
     ("thiserror", "raft"),
     ("thiserror-impl", "raft, by thiserror 1"),
 ];
+
+/// The packages that `cargo test --workspace` builds. `protobuf-build` has no tests, so it is built only as a
+/// dependency.
+pub(super) const WORKSPACE: [&str; 3] = ["--workspace", "--exclude", "protobuf-build"];
 
 /// The name of the crate in a folder.
 fn package(folder: &str) -> String {
@@ -373,7 +379,9 @@ fn every_seeded_bug_patch_applies() {
 
 #[test]
 fn a_crate_has_one_version_or_a_reason() {
-    let tree = cargo_tree(&["--duplicates", "--depth", "0", "--prefix", "none", "--format", "{p}"]);
+    let tree = cargo_tree(
+        &[&WORKSPACE[..], &["--duplicates", "--depth", "0", "--prefix", "none", "--format", "{p}"]].concat(),
+    );
     let several: BTreeSet<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
     let several: Vec<&str> = several.into_iter().filter(|name| !name.is_empty()).collect();
     let known: Vec<&str> = SEVERAL_VERSIONS.iter().map(|(name, _)| *name).collect();
@@ -386,7 +394,7 @@ fn a_crate_has_one_version_or_a_reason() {
 /// `ci/deny` checks licences and registries, but accepts a dependency in any folder.
 #[test]
 fn dependencies_come_from_crates_io() {
-    let tree = cargo_tree(&["--prefix", "none", "--format", "{p}"]);
+    let tree = cargo_tree(&["--workspace", "--prefix", "none", "--format", "{p}"]);
     let lines: BTreeSet<&str> =
         tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)")).collect();
     assert!(lines.len() > CRATES.len() + 20, "`cargo tree` listed too few dependencies");
@@ -400,7 +408,7 @@ fn dependencies_come_from_crates_io() {
 }
 
 /// The output of `cargo tree`. Cargo.lock would also list crates that no build needs.
-fn cargo_tree(more: &[&str]) -> String {
+pub(super) fn cargo_tree(more: &[&str]) -> String {
     let arguments = [&["tree", "--offline", "--locked"], more].concat();
     let tree = Command::new(env!("CARGO"))
         .args(&arguments)

@@ -2,5 +2,6 @@
 
 mod engine;
 mod fs;
+mod odd_machines;
 mod subprocess;
 mod timeline;

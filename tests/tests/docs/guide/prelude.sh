@@ -80,14 +80,16 @@ END
 # Builds nothing, and uses the binaries of this test run.
 cargo() {
     case "$*" in
+    build) mkdir -p target/debug && ln -sf "$QUORATE" "$CHAOS" target/debug/ ;;
     'build --release') mkdir -p target/release && ln -sf "$QUORATE" "$CHAOS" target/release/ ;;
     'build --release --bin quorate') mkdir -p target/release && ln -sf "$QUORATE" target/release/ ;;
-    'run --release --bin chaos -- '*) chaos "${@:6}" ;;
-    'build --release --manifest-path hub/Cargo.toml')
+    'run --bin chaos -- '*) chaos "${@:5}" ;;
+    'build --manifest-path hub/Cargo.toml')
         # The manifest must resolve, and the source must be the one that this test run has compiled.
-        command cargo tree --offline --depth 1 "${@:3}" &&
+        command cargo tree --offline --depth 1 "${@:2}" &&
+            grep -qxF '[profile.dev.package]' hub/Cargo.toml &&
             diff hub/src/main.rs "$REPOSITORY/tests/tests/docs/hub.rs" &&
-            mkdir -p hub/target/release && ln -s "${CHAOS%/*}/tutorial-hub" hub/target/release/hub ;;
+            mkdir -p hub/target/debug && ln -s "${CHAOS%/*}/tutorial-hub" hub/target/debug/hub ;;
     'xtask dist')
         GZIP=-1 real-runtime/deploy/archive "$(real-runtime/deploy/debian/build "$QUORATE" target/dist)" &&
             (cd target/dist && sha256sum quorate* >SHA256SUMS) ;;

@@ -9,7 +9,7 @@
 //!
 //! The query is `()` or a flat struct. The body is `()`, `Json<T>` or `Bytes`, and the response is
 //! `Json<T>` or `Bytes`. Afterwards, regenerate `docs/reference/openapi.json` with
-//! `UPDATE_DOCS=1 cargo test -p quorate-admin --lib openapi`.
+//! `UPDATE_DOCS=1 cargo test --lib openapi`.
 
 mod body;
 mod call;
