@@ -5,6 +5,7 @@ use broker_core::TopicName;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::membership::Placement;
 use chaos_scenarios::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
+use quorate_process::{cluster_table, node_config, serve};
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -193,7 +194,8 @@ impl Cluster {
 
     /// Starts a stopped node, and waits until it listens.
     pub fn start_node(&mut self, node: u8) {
-        let (mut process, _) = self.serve_node(node);
+        let mut process = Process::spawn(&mut serve(self.command(""), format!("{node}.toml")));
+        process.address();
         if !self.settings.is_standalone {
             process.await_output("listening peers ");
         }
@@ -280,18 +282,14 @@ impl Cluster {
         members.iter().chain([&node]).for_each(|member| self.allocate_addresses(*member));
         let Node { mqtt, peers, http, https, .. } = self.nodes[&node];
         let ClusterBuilder { name, shards, cluster_options, config, .. } = &self.settings;
-        let mut text = format!("listen = ['{mqtt}']\ndata = '{node}'\n{config}\n");
+        let mut text = node_config(Some(mqtt), &node.to_string(), config);
         text = text.replace("{node}", &node.to_string());
         for (placeholder, address) in [("{mqtt}", mqtt), ("{http}", http), ("{https}", https)] {
             text = text.replace(placeholder, &address.to_string());
         }
         if !self.settings.is_standalone {
-            let member = |node: &u8| format!("{{ node = {node}, address = '{}' }}", self.peer_address(*node));
-            text += &format!(
-                "[cluster]\nname = '{name}'\nnode = {node}\nlisten = '{peers}'\nsecret_file = 'secret'\n\
-                 members = [{}]\n{cluster_options}\n{options}\n",
-                Vec::from_iter(members.iter().map(member)).join(", ")
-            );
+            text += &cluster_table(name, node, peers, members.iter().map(|it| (*it, self.peer_address(*it))));
+            text += &format!("secret_file = 'secret'\n{cluster_options}\n{options}\n");
             text.extend(shards.map(|shards| format!("shards = {shards}\n")));
         }
         if self.settings.has_tls {

@@ -1,18 +1,30 @@
 //! Starts, observes and ends broker processes, for `quorate dev`, `chaos`, `bench`, the tests and xtask.
 //!
+//! A [`Cluster`] configures, starts and awaits real nodes. Each [`Node`] can be killed, frozen, wiped and
+//! restarted, and logs to a file. A caller that must follow the output line by line uses the same parts
+//! directly: [`node_config`], [`cluster_table`], [`serve()`] and [`WallClock`].
+//!
 //! A [`Process`] owns a child process, and kills it on drop. Its output goes to a file ([`log_to`]), or is
 //! collected in memory ([`Output`]). [`StatusLine`] parses the lines by which a node reports that it is
 //! ready. For event loops, `quorate_node::os::child` adapts a [`Process`] to tokio.
 //!
 //! **Internal to Quorate.** This crate is not covered by the compatibility promise.
 
+mod cluster;
 mod cpu_quota;
+mod node;
 mod output;
 mod process;
+mod serve;
 mod status_line;
+mod wall_clock;
 
+pub use cluster::Cluster;
 pub use cpu_quota::CpuQuota;
+pub use node::{Node, Stage};
 pub use output::{Output, Stream, WaitError, log_to};
-pub use process::Process;
+pub use process::{Process, describe_exit};
 pub use rustix::process::Signal;
+pub use serve::{cluster_table, node_config, serve};
 pub use status_line::StatusLine;
+pub use wall_clock::WallClock;

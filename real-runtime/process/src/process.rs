@@ -2,9 +2,9 @@
 
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus};
-use std::{io, thread};
+use std::{fmt, io, thread};
 
 /// A child process. Dropping it kills the process, and waits until it has exited.
 ///
@@ -107,6 +107,20 @@ impl Drop for Process {
         // A caller that can handle the error calls `kill` first.
         let _ = self.kill();
     }
+}
+
+/// Completes the sentence "the process ended".
+pub fn describe_exit(status: ExitStatus) -> String {
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("with status {code}"),
+        (None, Some(signal)) => format!("by signal {signal}"),
+        (None, None) => status.to_string(),
+    }
+}
+
+/// Builds the error "cannot `action`: `error`".
+pub(crate) fn failed(action: &str, error: impl fmt::Display) -> io::Error {
+    io::Error::other(format!("cannot {action}: {error}"))
 }
 
 #[cfg(test)]

@@ -1,23 +1,16 @@
 //! Real nodes whose wall clocks are wrong or stepped. libfaketime shifts the clock of each process.
 
-use std::fs;
+use quorate_process::{WallClock, serve};
 use tests::installed::are_installed;
 use tests::{Client, Cluster, Process, Workdir, eventually, qos1, v3, v5};
 
-/// Sets the error of a node's wall clock, such as `+2h`.
-fn set_clock(dir: &Workdir, node: u8, error: &str) {
-    dir.write("clock.new", format!("{error}\n"));
-    fs::rename(dir.path("clock.new"), dir.path(&format!("{node}.clock"))).expect("the directory is writable");
-}
-
-fn boot(dir: &Workdir, node: u8, error: &str) -> Process {
-    set_clock(dir, node, error);
-    let mut command = dir.command(&format!("serve --config {node}.toml"));
-    command
-        .env("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1")
-        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    command.env("FAKETIME_TIMESTAMP_FILE", dir.path(&format!("{node}.clock")));
-    Process::start(command.env("FAKETIME_CACHE_DURATION", "1"))
+/// Starts a node whose wall clock is wrong by `error_hours`.
+fn boot(dir: &Workdir, node: u8, error_hours: i64) -> (Process, WallClock) {
+    let clock = WallClock::new(dir.path(&format!("{node}.clock"))).expect("the directory is writable");
+    clock.set_offset_ms(error_hours * 3_600_000).expect("the directory is writable");
+    let mut command = serve(dir.command(""), format!("{node}.toml"));
+    clock.attach(&mut command);
+    (Process::spawn(&mut command), clock)
 }
 
 /// Publishes to a topic that may pause for half an hour, and to one that may pause for a second. Only the
@@ -39,7 +32,7 @@ fn a_member_with_a_wrong_clock_is_named_and_does_no_harm() {
         return;
     }
     let mut nodes = Cluster::builder(3).shards(2).build();
-    let mut wrong = boot(&nodes, 3, "+2h");
+    let (mut wrong, clock) = boot(&nodes, 3, 2);
     nodes.start_nodes(&[1, 2]);
     nodes.succeed("bans add intruder --duration 1h --yes --config 1.toml");
     wrong.await_output("stepped the time of device records");
@@ -48,7 +41,7 @@ fn a_member_with_a_wrong_clock_is_named_and_does_no_harm() {
     assert!(!tests::is_admitted(nodes.address(3), "intruder"));
     let alert = nodes.process(1).await_output("the clock of node 3 is");
     assert!(alert.contains("ahead of the other members"), "{alert}");
-    set_clock(&nodes, 3, "+0");
+    clock.set_offset_ms(0).expect("the directory is writable");
     nodes.process(1).await_output("resolved: the clock of node 3");
 }
 
@@ -66,7 +59,7 @@ fn a_correction_after_a_power_cut_expires_old_commands_and_raises_no_false_alert
     };
     let mut connect = v3("valve");
     connect.clean_start = false;
-    let mut node = boot(&dir, 1, "-8h");
+    let (mut node, _) = boot(&dir, 1, -8);
     let address = node.address();
     let mut valve = Client::connect(address, connect.clone());
     valve.subscribe("valve/set");
@@ -74,11 +67,11 @@ fn a_correction_after_a_power_cut_expires_old_commands_and_raises_no_false_alert
     command(address, "stale");
     node.kill();
 
-    let mut node = boot(&dir, 1, "-8h");
+    let (mut node, clock) = boot(&dir, 1, -8);
     let address = node.address();
     command(address, "fresh");
     assert_only_real_silence_alerts(&dir, &mut Client::connect(address, v3("sensor")), || {
-        set_clock(&dir, 1, "+0");
+        clock.set_offset_ms(0).expect("the directory is writable");
         node.await_output("stepped the time of device records");
     });
     assert_eq!(Client::connect(address, connect).next_payload("valve/set"), "fresh");

@@ -12,7 +12,6 @@ mod clients;
 mod controls;
 mod http;
 mod ledger;
-mod node;
 mod scratch_dir;
 mod side;
 mod state;
@@ -83,8 +82,8 @@ async fn serve(
     let server = spawn_local(http::serve(listener, demo.clone()));
     let result = drive(&demo, &mut signals, report).await;
     server.abort();
-    poll_fn(|context| demo.borrow_mut().poll_stop(context)).await;
-    result
+    let stopped = demo.borrow_mut().stop();
+    result.and(stopped)
 }
 
 /// Advances the demonstration until a signal arrives or an error occurs.

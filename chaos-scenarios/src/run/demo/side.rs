@@ -3,12 +3,13 @@
 use super::clients::{self, LOGGER, Lab};
 use super::controls::{Controls, Fault, NODES};
 use super::ledger::WAITING_MAX;
-use super::node::Node;
 use crate::run::engines::process::relay::Relays;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use quorate_common::config::ArchitectureOption;
 use quorate_node::transport::{Net as _, TokioNet};
+use quorate_process::{Cluster, Node, Signal, Stage, StatusLine, cluster_table, describe_exit};
+use serde::Serialize;
 use serde_json::{Value, json};
 use sim::conductor::LinkFaults;
 use std::cell::RefCell;
@@ -17,7 +18,6 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
 use std::rc::Rc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::net::TcpSocket;
 use tokio::task::{JoinHandle, spawn_local};
@@ -28,7 +28,8 @@ const ANY_PORT: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOS
 
 pub(super) struct Side {
     architecture: ArchitectureOption,
-    nodes: Vec<Node>,
+    nodes: Cluster,
+    states: [NodeState; NODES],
     /// The nodes' addresses for clients.
     addresses: [SocketAddr; NODES],
     _ports: ReservedPorts,
@@ -51,7 +52,14 @@ impl Side {
         let relays = Relays::between(&ids, &Rng::from_seed(0));
         let mut ports = ReservedPorts::default();
         let (addresses, peer_addresses) = (ports.reserve()?, ports.reserve()?);
-        let mut nodes = Vec::new();
+        let mut nodes = Cluster::new(program, directory)?;
+        // These limits bound the disk usage. Only the queues for lost nodes and abandoned sessions can fill
+        // up, because the sensors stop earlier.
+        let options = format!(
+            "log.level = 'error'\nlimits.queue_messages_max = {}\n\
+             storage.segment_bytes = 1048576\nstorage.snapshot_log_bytes = 4194304\n",
+            2 * WAITING_MAX
+        );
         for (index, from) in ids.iter().enumerate() {
             let mut members = Vec::new();
             for (to, mut address) in ids.iter().zip(peer_addresses) {
@@ -60,27 +68,23 @@ impl Side {
                     let target = std::mem::replace(&mut address, listener.local_addr()?);
                     relays.open(*from, *to, listener, target);
                 }
-                members.push(json!({ "node": to.0, "address": address }));
+                members.push(address);
             }
-            let config = json!({
-                "listen": [addresses[index]],
-                "log": { "level": "error" },
-                // These limits bound the disk usage. Only the queues for lost nodes and abandoned
-                // sessions can fill up, because the sensors stop earlier.
-                "limits": { "queue_messages_max": 2 * WAITING_MAX },
-                "storage": { "segment_bytes": 1 << 20, "snapshot_log_bytes": 4 << 20 },
-                "cluster": {
-                    "name": "demo",
-                    "architecture": architecture,
-                    "node": from.0,
-                    "listen": peer_addresses[index],
-                    "members": members,
-                },
-            });
-            nodes.push(Node::new(program, &directory.join(format!("node-{from}")), config)?);
+            let table = cluster_table("demo", index as u8 + 1, peer_addresses[index], (1..).zip(members));
+            let config = format!("{options}{table}architecture = {}", json!(architecture));
+            nodes.add_node(Some(addresses[index]), &config)?;
         }
-        let (lab, client_tasks, history) = (Rc::new(RefCell::new(Lab::new())), Vec::new(), VecDeque::new());
-        Ok(Side { architecture, nodes, addresses, _ports: ports, relays, lab, client_tasks, history })
+        Ok(Side {
+            architecture,
+            nodes,
+            states: Default::default(),
+            addresses,
+            _ports: ports,
+            relays,
+            lab: Rc::new(RefCell::new(Lab::new())),
+            client_tasks: Vec::new(),
+            history: VecDeque::new(),
+        })
     }
 
     /// Brings the processes, relays and clients in line with `controls`.
@@ -92,34 +96,29 @@ impl Side {
         let lab = &mut *self.lab.borrow_mut();
         lab.is_logger_off = controls.is_logger_off;
         let mut is_disturbed = !lab.clients[LOGGER].is_connected || lab.is_logger_off;
-        for ((node, fault), is_healthy) in self.nodes.iter_mut().zip(controls.faults).zip(&mut lab.is_healthy)
-        {
-            let was_up = node.is_up();
-            node.apply(fault)?;
-            *is_healthy = fault.is_none() && node.is_up();
+        let mut is_ready = true;
+        for (index, (state, fault)) in self.states.iter_mut().zip(controls.faults).enumerate() {
+            let was_up = state.is_up;
+            is_ready &= state.apply(&mut self.nodes[index], fault)? == Stage::Ready;
+            lab.is_healthy[index] = fault.is_none() && state.is_up;
             // A lost node can deliver nothing later, so it disturbs only at the moment of its loss.
-            is_disturbed |= if fault == Some(Fault::Lost) { was_up } else { !*is_healthy };
+            is_disturbed |= if fault == Some(Fault::Lost) { was_up } else { !lab.is_healthy[index] };
         }
         if is_disturbed {
             lab.ledger.disturb(Instant::now());
         }
-        if self.client_tasks.is_empty() && self.nodes.iter().all(Node::is_ready) {
+        if self.client_tasks.is_empty() && is_ready {
             let start = |client| spawn_local(clients::run(self.lab.clone(), client, self.addresses));
             self.client_tasks = (0..=LOGGER).map(start).collect();
         }
         Ok(())
     }
 
-    /// Handles the output and the exits of the processes.
-    pub(super) fn poll(&mut self, context: &mut Context<'_>) {
-        self.nodes.iter_mut().for_each(|node| node.poll(context));
-    }
-
-    /// Stops the clients and kills the nodes. Resolves when all processes have exited.
-    pub(super) fn poll_stop(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    /// Stops the clients and kills the nodes.
+    pub(super) fn stop(&mut self) -> io::Result<()> {
         self.client_tasks.drain(..).for_each(|task| task.abort());
-        let running = self.nodes.iter_mut().map(|node| node.poll_stop(context)).filter(Poll::is_pending);
-        if running.count() == 0 { Poll::Ready(()) } else { Poll::Pending }
+        self.states = Default::default();
+        self.nodes.kill_all()
     }
 
     /// Deletes the data and the counts of a stopped side.
@@ -127,20 +126,19 @@ impl Side {
         self.relays.traffic().for_each(|(from, to, _)| self.relays.reset(from, to));
         self.lab = Rc::new(RefCell::new(Lab::new()));
         self.history.clear();
-        self.clear_failures();
-        self.nodes.iter_mut().try_for_each(|node| node.apply(Some(Fault::Lost)))
+        self.nodes.iter_mut().try_for_each(Node::wipe)
     }
 
     /// Describes the first node that has exited without a fault.
     pub(super) fn failure(&self) -> Option<String> {
         let name = self.architecture.name();
-        let mut nodes = (1..).zip(&self.nodes);
+        let mut nodes = (1..).zip(&self.states);
         nodes.find_map(|(number, node)| Some(format!("node {number} of {name} {}", node.failure.as_ref()?)))
     }
 
     /// Allows the nodes that have exited without a fault to start again.
     pub(super) fn clear_failures(&mut self) {
-        self.nodes.iter_mut().for_each(|node| node.failure = None);
+        self.states.iter_mut().for_each(|state| state.failure = None);
     }
 
     /// Whether the sensors can begin to take readings.
@@ -171,7 +169,7 @@ impl Side {
         let link = |(from, to, bytes)| json!({ "from": index_of(from), "to": index_of(to), "bytes": bytes });
         json!({
             "architecture": self.architecture,
-            "nodes": self.nodes.iter().map(Node::to_json).collect::<Value>(),
+            "nodes": self.states,
             "links": self.relays.traffic().map(link).collect::<Value>(),
             "clients": lab.clients,
             "counts": lab.ledger.counts(),
@@ -179,6 +177,45 @@ impl Side {
             "lacks_quorum": self.lacks_quorum(),
             "history": self.history,
         })
+    }
+}
+
+/// The state of a node on the page.
+#[derive(Default, Serialize)]
+struct NodeState {
+    pid: Option<u32>,
+    /// Whether the node listens for clients.
+    is_up: bool,
+    /// The description of an exit that no fault explains. The node stays down until this is cleared.
+    failure: Option<String>,
+}
+
+impl NodeState {
+    /// Starts, signals or wipes `node` as `fault` requires, and records the result.
+    fn apply(&mut self, node: &mut Node, fault: Option<Fault>) -> io::Result<Stage> {
+        if let Some(how) = node.exit_status()?.map(describe_exit) {
+            let log = node.log()?;
+            self.failure =
+                Some(match log.lines().rfind(|line| StatusLine::parse(line) == StatusLine::Other) {
+                    None | Some("") => format!("ended {how}"),
+                    Some(line) => format!("ended {how}, after logging: {line}"),
+                });
+            node.kill()?;
+        }
+        match fault {
+            Some(Fault::Killed) => node.kill()?,
+            Some(Fault::Lost) => node.wipe()?,
+            Some(Fault::Paused) => node.signal(Signal::STOP)?,
+            None | Some(Fault::Partitioned) if node.pid().is_none() && self.failure.is_none() => {
+                node.start()
+                    .map_err(|error| io::Error::other(format!("{error}; name the broker with --quorate")))?;
+            }
+            None | Some(Fault::Partitioned) => node.signal(Signal::CONT)?,
+        }
+        let stage = node.stage()?;
+        self.pid = node.pid();
+        self.is_up = stage >= Stage::Listening;
+        Ok(stage)
     }
 }
 

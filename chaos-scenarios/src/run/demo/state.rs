@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io;
-use std::task::{Context, Poll};
+use std::task::Context;
 use std::time::{Duration, Instant};
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
@@ -62,13 +62,12 @@ impl Demo {
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         self.error.take().map_or(Ok(()), Err)?;
         while self.ticker.poll_tick(context).is_ready() {
-            self.tick(context)?;
+            self.tick()?;
         }
-        self.sides.iter_mut().for_each(|side| side.poll(context));
         Ok(())
     }
 
-    fn tick(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+    fn tick(&mut self) -> io::Result<()> {
         match self.phase {
             Phase::Starting => {
                 if let Some(failure) = self.failure() {
@@ -90,22 +89,20 @@ impl Demo {
                 self.sides.iter_mut().for_each(|side| side.take_readings(now_ms));
             }
             Phase::Resetting => {
-                if self.poll_stop(context).is_ready() {
-                    self.sides.iter_mut().try_for_each(Side::clear)?;
-                    self.events.clear();
-                    self.enter(Phase::Starting);
-                }
+                self.stop()?;
+                self.sides.iter_mut().try_for_each(Side::clear)?;
+                self.events.clear();
+                self.enter(Phase::Starting);
             }
         }
         Ok(())
     }
 
-    /// Stops both sides. Resolves when all processes have exited.
-    pub(super) fn poll_stop(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    /// Stops both sides, and waits until all processes have exited.
+    pub(super) fn stop(&mut self) -> io::Result<()> {
         // A request in progress must not start a node again.
         self.phase = Phase::Resetting;
-        let polls = self.sides.each_mut().map(|side| side.poll_stop(context));
-        if polls.iter().all(Poll::is_ready) { Poll::Ready(()) } else { Poll::Pending }
+        self.sides.each_mut().map(Side::stop).into_iter().collect()
     }
 
     /// Carries out an action.

@@ -2,7 +2,7 @@
 
 use super::Engine;
 #[cfg(not(madsim))]
-use super::process::{faketime, volume};
+use super::process::volume;
 use sim::scenario::{BrokerOption, FaultKind};
 
 /// The engines that can inject the fault, besides the simulator, which supports every fault.
@@ -91,7 +91,7 @@ impl Engine {
 fn host_supports(kind: &FaultKind) -> bool {
     match kind {
         FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. } => volume::can_mount(),
-        FaultKind::WallJump { .. } => faketime::is_available(),
+        FaultKind::WallJump { .. } => quorate_process::WallClock::is_available(),
         _ => true,
     }
 }

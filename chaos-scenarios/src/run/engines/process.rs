@@ -8,7 +8,6 @@
 //! ```
 //! Runs are not deterministic.
 
-pub(super) mod faketime;
 mod files;
 mod log_parser;
 pub(crate) mod measure;
@@ -34,13 +33,13 @@ use crate::run::campaign::Task;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use faketime::WallClock;
 use measure::Quotas;
 use nodes::{ProcessNode, ProcessNodes};
 use operator::Operator;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use quorate_node::transport::{Net, TokioNet};
+use quorate_process::WallClock;
 use relay::Relays;
 use sim::Outcome;
 use sim::conductor::Cue;
@@ -110,7 +109,7 @@ pub fn left_out() -> Vec<&'static str> {
     let disks = (!volume::can_mount())
         .then_some("disk-full and small-disk faults are skipped: mounting a tmpfs requires root");
     let clocks =
-        (!faketime::is_available()).then_some("wall-clock faults are skipped: `faketime` is not installed");
+        (!WallClock::is_available()).then_some("wall-clock faults are skipped: `faketime` is not installed");
     disks.into_iter().chain(clocks).collect()
 }
 

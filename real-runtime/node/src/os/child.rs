@@ -1,12 +1,11 @@
 //! `quorate serve` as a child process, whose output and exit an event loop can poll.
 
-use quorate_process::{Process, Signal};
+use quorate_process::{Process, Signal, describe_exit, serve};
 use std::future::Future as _;
 use std::io;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::Path;
 use std::pin::Pin;
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader, Lines};
 use tokio::process::{ChildStderr, ChildStdout, Command};
@@ -47,12 +46,7 @@ impl Child {
     /// # Errors
     /// If the process cannot be spawned.
     pub fn start_with(command: Command, config: &Path) -> io::Result<Self> {
-        let mut command = command.into_std();
-        command.args(["serve", "--until-stdin-ends", "--config"]).arg(config);
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // A separate process group keeps the terminal's Ctrl-C from reaching the node. The parent
-        // handles it and signals each node exactly once.
-        let mut process = Process::spawn(command.process_group(0))?;
+        let mut process = Process::spawn(&mut serve(command.into_std(), config))?;
         let stdout = process.take_stdout().map(ChildStdout::from_std).transpose()?;
         let stderr = process.take_stderr().map(ChildStderr::from_std).transpose()?;
         Ok(Child {
@@ -105,11 +99,7 @@ impl Child {
             return Poll::Pending;
         }
         Poll::Ready(ChildEvent::Ended(match ready!(self.poll_exit(context)) {
-            Ok(status) => match (status.code(), status.signal()) {
-                (Some(code), _) => format!("with status {code}"),
-                (None, Some(signal)) => format!("by signal {signal}"),
-                (None, None) => status.to_string(),
-            },
+            Ok(status) => describe_exit(status),
             Err(error) => format!("with an unknown status: {error}"),
         }))
     }

@@ -1,7 +1,7 @@
 //! Measures the cost per message of a three-node cluster in each architecture. Publishers connect
 //! to one node and subscribers to another.
 
-use super::brokers::{BrokerProcess, largest};
+use super::brokers::Brokers;
 use super::fixed_load::Case;
 use super::{MIB, Options, cluster, failed};
 use broker_core::codec::QoS;
@@ -38,7 +38,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
         for (index, case) in CASES.into_iter().enumerate() {
             for (name, architecture, cost) in &mut costs {
                 eprintln!("round {}: {}, {name}", round + 1, case.name());
-                let nodes = cluster::start(name, *architecture)?;
+                let nodes = cluster::start(*architecture)?;
                 let measured = runtime.block_on(measure(&nodes, case, options.deliveries));
                 let (cpu_us, resident) =
                     measured.map_err(|error| failed(&format!("run {} on {name}", case.name()), error))?;
@@ -52,13 +52,13 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 
 /// Returns the CPU time of all nodes per delivery in microseconds, and the memory of the largest
 /// node.
-async fn measure(nodes: &[BrokerProcess], case: Case, deliveries: u64) -> Result<(f64, f64), Failure> {
+async fn measure(nodes: &Brokers, case: Case, deliveries: u64) -> Result<(f64, f64), Failure> {
     let load =
         cluster::prepare_load(nodes, case).await.map_err(|error| failed("connect the clients", error))?;
-    let processes: Vec<u32> = nodes.iter().map(BrokerProcess::pid).collect();
+    let processes = nodes.pids();
     let meter = Meter::start(&processes)?;
     let delivered = load.run(deliveries).await.map_err(|error| failed("deliver all messages", error))?;
-    Ok((meter.cpu_us_per_message(delivered)?, largest(nodes, resident)? as f64))
+    Ok((meter.cpu_us_per_message(delivered)?, nodes.largest(resident)? as f64))
 }
 
 fn table(options: &Options, costs: Vec<(&str, ArchitectureOption, ArchitectureCost)>) -> String {

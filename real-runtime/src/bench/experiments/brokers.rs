@@ -1,22 +1,20 @@
-//! The brokers under test. Each runs as a separate process in its own temporary directory.
+//! The brokers under test. Each is a [`Cluster`] of one or more processes in a temporary directory.
 
-use super::failed;
+use super::{failed, failure};
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
-use quorate_process::{Process, Signal, log_to};
-use std::fs;
-use std::io;
+use quorate_process::Cluster;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::ops::{Deref, DerefMut};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
+use std::time::Duration;
+use std::{fs, io};
 
-/// Timeout for a broker to start accepting connections.
-const START_TIMEOUT: Duration = Duration::from_secs(120);
-const LOG_FILE: &str = "log";
-/// The logging options of a node that logs only errors.
-pub(super) const LOG_ERRORS: &str = "{ level = \"error\" }";
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The option of a node that logs only errors.
+pub(super) const LOG_ERRORS: &str = "log.level = 'error'\n";
 /// The unit of `st_blocks`, in bytes.
 const BLOCK_BYTES: u64 = 512;
 
@@ -62,54 +60,18 @@ impl BrokerKind {
         }
     }
 
-    /// Starts the broker and waits until it accepts connections.
-    pub(super) fn start(self) -> Result<BrokerProcess, Failure> {
+    /// Starts the broker and waits until it accepts connections. All brokers are configured alike: anonymous
+    /// clients, no logging, and limits that drop no message.
+    pub(super) fn start(self) -> Result<Brokers, Failure> {
         let program =
             self.program().ok_or_else(|| failed(&format!("start {}", self.name()), "it is not installed"))?;
-        let dir = temp_dir()?;
+        let mut broker = Brokers::new(&program)?;
         let address = free_addresses(1)?[0];
-        let mut endpoint = Endpoint::from(address);
-        if self == BrokerKind::QuorateTls {
-            let certs = dir.path().join("certs");
-            let names = ["broker,127.0.0.1"];
-            let status =
-                Command::new(&program).arg("certs").arg(&certs).args(names).stdout(Stdio::null()).status();
-            if !status.map_err(|error| failed("create certificates", error))?.success() {
-                return Err(failed("create certificates", "`quorate certs` failed"));
-            }
-            endpoint = Endpoint::encrypted(address, &certs.join("ca.crt"))?;
-        }
-        let mut command = Command::new(program);
-        self.configure(&mut command, dir.path(), address)?;
-        let mut broker = BrokerProcess::spawn(self.name(), command, endpoint, dir)?;
-        broker.wait_until_listening()?;
-        Ok(broker)
-    }
-
-    /// Configures all brokers alike: anonymous clients, no logging, and limits that drop no message.
-    fn configure(self, command: &mut Command, dir: &Path, address: SocketAddr) -> Result<(), Failure> {
         let port = address.port();
-        let (name, text) = match self {
-            BrokerKind::QuorateAsync | BrokerKind::QuorateSync | BrokerKind::QuorateTls => {
-                let durability = if self == BrokerKind::QuorateSync { "sync" } else { "async" };
-                let data = dir.join("data");
-                let (plain, tls) = match self {
-                    BrokerKind::QuorateTls => {
-                        let certs = dir.join("certs");
-                        let (certificate, key) = (certs.join("broker.crt"), certs.join("broker.key"));
-                        let listen = format!("listen = [\"{address}\"]");
-                        (
-                            String::new(),
-                            format!("[tls]\n{listen}\ncertificate = {certificate:?}\nkey = {key:?}\n"),
-                        )
-                    }
-                    _ => (format!("\"{address}\""), String::new()),
-                };
-                let text = format!(
-                    "listen = [{plain}]\ndata = {data:?}\ndurability = \"{durability}\"\n[log]\nlevel = \"error\"\n{tls}"
-                );
-                ("quorate.toml", text)
-            }
+        let (file, text) = match self {
+            BrokerKind::QuorateAsync => return broker.start_nodes(1, "durability = 'async'"),
+            BrokerKind::QuorateSync => return broker.start_nodes(1, "durability = 'sync'"),
+            BrokerKind::QuorateTls => return broker.start_tls_node("durability = 'async'"),
             BrokerKind::Mosquitto => (
                 "mosquitto.conf",
                 format!(
@@ -138,164 +100,160 @@ impl BrokerKind {
                 ),
             ),
         };
-        let file = dir.join(name);
-        fs::write(&file, text).map_err(|error| failed("write a configuration file", error))?;
-        match self {
-            BrokerKind::QuorateAsync | BrokerKind::QuorateSync | BrokerKind::QuorateTls => {
-                command.args(["serve", "--config"]).arg(file)
-            }
-            BrokerKind::Mosquitto | BrokerKind::Rumqttd | BrokerKind::FlashMq => command.arg("-c").arg(file),
-        };
-        Ok(())
+        broker.add_peer(self.name(), address, |dir| {
+            let mut command = Command::new(&program);
+            command.arg("-c").arg(dir.join(file));
+            fs::write(dir.join(file), text).map(|()| command)
+        })?;
+        broker.start()
     }
 }
 
-/// A broker process, which is killed on drop.
-pub(super) struct BrokerProcess {
-    name: &'static str,
-    command: Command,
-    /// Declared before `dir`, so that the process is killed before its files are removed.
-    child: Process,
-    endpoint: Endpoint,
+/// A [`Cluster`] with the client endpoint of each node. On drop, the processes are killed, and then their
+/// files are removed.
+pub(super) struct Brokers {
+    cluster: Cluster,
+    pub(super) endpoints: Vec<Endpoint>,
     dir: tempfile::TempDir,
 }
 
-impl BrokerProcess {
-    /// Starts a Quorate node that serves clients at `address` and logs only errors. `options` is
-    /// appended to its configuration file.
-    pub(super) fn node(
-        name: &'static str,
+impl Brokers {
+    /// An empty cluster of the executable `program`.
+    pub(super) fn new(program: &Path) -> Result<Self, Failure> {
+        let dir = temp_dir()?;
+        Ok(Brokers {
+            cluster: Cluster::new(program, dir.path()).map_err(failure)?,
+            endpoints: Vec::new(),
+            dir,
+        })
+    }
+
+    /// An empty cluster of `baseline`, or else of the `quorate` next to this executable.
+    pub(super) fn quorate(baseline: Option<&Path>) -> Result<Self, Failure> {
+        let Some(path) = baseline else { return Brokers::new(&quorate()?) };
+        Brokers::new(
+            &path.canonicalize().map_err(|error| failed(&format!("find {}", path.display()), error))?,
+        )
+    }
+
+    /// Adds a standalone node or the founders of a cluster, with the TOML `options`.
+    pub(super) fn with_nodes(mut self, count: usize, options: &str) -> Result<Self, Failure> {
+        let addresses = free_addresses(2 * count)?;
+        let (addresses, _) = addresses.as_chunks();
+        self.add_founders("bench", addresses, options).map_err(failure)?;
+        self.endpoints.extend(addresses.iter().map(|[mqtt, _]| Endpoint::from(*mqtt)));
+        Ok(self)
+    }
+
+    /// Adds a third-party broker that serves clients at `address`. See [`Cluster::add_program`].
+    pub(super) fn add_peer(
+        &mut self,
+        name: &str,
         address: SocketAddr,
-        options: &str,
-        dir: tempfile::TempDir,
-    ) -> Result<Self, Failure> {
-        BrokerProcess::node_with_log(name, address, LOG_ERRORS, options, dir)
+        set_up: impl FnOnce(&Path) -> io::Result<Command>,
+    ) -> Result<(), Failure> {
+        self.endpoints.push(address.into());
+        self.add_program(name, set_up).map_err(failure)
     }
 
-    /// Like [`Self::node`], with the inline TOML table `log` as the logging options.
-    pub(super) fn node_with_log(
-        name: &'static str,
-        address: SocketAddr,
-        log: &str,
-        options: &str,
-        dir: tempfile::TempDir,
-    ) -> Result<Self, Failure> {
-        BrokerProcess::node_of(&quorate()?, name, address, log, options, dir)
+    /// Starts all nodes, and waits until they accept connections.
+    pub(super) fn start(mut self) -> Result<Self, Failure> {
+        self.start_all().map_err(failure)?;
+        for endpoint in &self.endpoints {
+            let probe = || TcpStream::connect(endpoint.address()).map(drop);
+            self.cluster.wait_until(POLL_INTERVAL, probe).map_err(failure)?;
+        }
+        Ok(self)
     }
 
-    /// Like [`Self::node_with_log`], with the executable `program`.
-    pub(super) fn node_of(
-        program: &Path,
-        name: &'static str,
-        address: SocketAddr,
-        log: &str,
-        options: &str,
-        dir: tempfile::TempDir,
-    ) -> Result<Self, Failure> {
-        let (file, data) = (dir.path().join("quorate.toml"), dir.path().join("data"));
-        let text = format!("listen = [\"{address}\"]\ndata = {data:?}\nlog = {log}\n{options}");
-        fs::write(&file, text).map_err(|error| failed("write a configuration file", error))?;
-        let mut command = Command::new(program);
-        command.args(["serve", "--config"]).arg(file);
-        BrokerProcess::spawn(name, command, Endpoint::from(address), dir)
+    /// Adds and starts `count` nodes that log only errors.
+    pub(super) fn start_nodes(self, count: usize, options: &str) -> Result<Self, Failure> {
+        self.with_nodes(count, &format!("{LOG_ERRORS}{options}"))?.start()
     }
 
-    /// Spawns a broker process that keeps its files in `dir`.
-    pub(super) fn spawn(
-        name: &'static str,
-        mut command: Command,
-        endpoint: Endpoint,
-        dir: tempfile::TempDir,
-    ) -> Result<Self, Failure> {
-        let child = spawn_logged(name, &mut command, dir.path())?;
-        Ok(BrokerProcess { name, command, child, endpoint, dir })
+    /// Adds and starts a standalone node that has only a TLS listener.
+    pub(super) fn start_tls_node(mut self, options: &str) -> Result<Self, Failure> {
+        let address = free_addresses(1)?[0];
+        let options = format!("{LOG_ERRORS}{options}\n{}", self.tls_table(address)?);
+        self.add_node(None, &options).map_err(failure)?;
+        self.endpoints.push(Endpoint::encrypted(address, &self.path("certs/ca.crt"))?);
+        self.start()
     }
 
-    /// Kills the process, and keeps its files.
-    pub(super) fn kill(&mut self) {
-        // A parent may always signal and reap its own child.
-        let _ = self.child.kill();
+    /// Creates certificates, and returns the `[tls]` table of a listener at `address`.
+    pub(super) fn tls_table(&self, address: SocketAddr) -> Result<String, Failure> {
+        succeed(&mut self.subcommand("certs certs broker,127.0.0.1"))?;
+        let [certificate, key] = ["certs/broker.crt", "certs/broker.key"].map(|name| self.path(name));
+        Ok(format!("[tls]\nlisten = ['{address}']\ncertificate = {certificate:?}\nkey = {key:?}\n"))
     }
 
-    /// Sends `signal` to the process. Fails if it has exited.
-    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Failure> {
-        self.check_running()?;
-        self.child.signal(signal).map_err(|error| failed(&format!("send a signal to {}", self.name), error))
-    }
-
-    /// The exit status, or `None` while the process runs.
-    pub(super) fn exit_status(&mut self) -> Result<Option<ExitStatus>, Failure> {
-        self.child.try_wait().map_err(|error| failed("read the broker's exit status", error))
-    }
-
-    /// Restarts a stopped broker on the same data directory. Its output goes to a new, empty log file.
-    pub(super) fn restart(&mut self) -> Result<(), Failure> {
-        self.child = spawn_logged(self.name, &mut self.command, self.dir.path())?;
-        Ok(())
-    }
-
-    pub(super) fn pid(&self) -> u32 {
-        self.child.pid()
-    }
-
-    /// The configuration file of a Quorate node.
-    pub(super) fn config_file(&self) -> PathBuf {
-        self.dir.path().join("quorate.toml")
-    }
-
-    /// The data directory of a Quorate node.
-    pub(super) fn data_dir(&self) -> PathBuf {
-        self.dir.path().join("data")
-    }
-
-    /// The broker's standard output and standard error since it was last started.
-    pub(super) fn log(&self) -> io::Result<String> {
-        fs::read_to_string(self.dir.path().join(LOG_FILE))
-    }
-
-    /// The broker's client endpoint.
+    /// The client endpoint of the first node.
     pub(super) fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
+        &self.endpoints[0]
     }
 
-    /// Fails with the broker's log if its process has exited.
-    pub(super) fn check_running(&mut self) -> Result<(), Failure> {
-        if let Some(status) = self.exit_status()? {
-            let log = self.log().unwrap_or_else(|error| format!("cannot read its log: {error}"));
-            let action = format!("run {}", self.name);
-            return Err(failed(&action, format!("the process exited ({status}): {}", log.trim_end())));
-        }
-        Ok(())
+    /// The process ID of the first node.
+    pub(super) fn pid(&self) -> u32 {
+        self.cluster[0].pid().expect("the node was started")
     }
 
-    pub(super) fn wait_until_listening(&mut self) -> Result<(), Failure> {
-        let (started, action) = (Instant::now(), format!("start {}", self.name));
-        while TcpStream::connect(self.endpoint.address()).is_err() {
-            self.check_running()?;
-            if started.elapsed() > START_TIMEOUT {
-                return Err(failed(&action, "timed out waiting for its listener"));
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Ok(())
+    /// The largest value that `read` returns for the process ID of any node.
+    pub(super) fn largest(&self, read: fn(u32) -> Result<u64, Failure>) -> Result<u64, Failure> {
+        self.pids().into_iter().try_fold(0, |max, pid| Ok(read(pid)?.max(max)))
+    }
+
+    /// The largest disk usage of any node's data directory, in bytes.
+    pub(super) fn disk(&self) -> Result<u64, Failure> {
+        let max =
+            self.iter().try_fold(0, |max, node| disk_usage(&node.data_dir()).map(|bytes| bytes.max(max)));
+        max.map_err(|error| failed("read a data directory", error))
+    }
+
+    /// The path of a file in the cluster's directory.
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
+        fs::read_to_string(self.path(name)).map_err(|error| failed(&format!("read {name}"), error))
+    }
+
+    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
+        fs::write(self.path(name), text).map_err(|error| failed(&format!("write {name}"), error))
+    }
+
+    /// Writes the output of all nodes, and the `other` files, to a new directory that outlives this process.
+    pub(super) fn save_logs(&self, other: [(&str, String); 2]) -> Result<PathBuf, Failure> {
+        let dir = temp_dir()?.keep();
+        let saved = other.into_iter().try_for_each(|(name, text)| fs::write(dir.join(name), text));
+        saved.and(self.copy_logs(&dir)).map_err(|error| failed("save a log", error))?;
+        Ok(dir)
     }
 }
 
-/// Spawns `command` with its output redirected to a new log file in `dir`. Its standard input is a pipe
-/// that closes when this process ends, for `quorate serve --until-stdin-ends`.
-fn spawn_logged(name: &str, command: &mut Command, dir: &Path) -> Result<Process, Failure> {
-    let log = fs::File::create(dir.join(LOG_FILE)).and_then(|file| log_to(command, file));
-    log.map_err(|error| failed("create a log file", error))?;
-    let child = Process::spawn(command.stdin(Stdio::piped()));
-    child.map_err(|error| failed(&format!("start {name}"), error))
+impl Deref for Brokers {
+    type Target = Cluster;
+
+    fn deref(&self) -> &Cluster {
+        &self.cluster
+    }
 }
 
-/// The largest value that `read` returns for the PID of any of `brokers`.
-pub(super) fn largest(
-    brokers: &[BrokerProcess],
-    read: fn(u32) -> Result<u64, Failure>,
-) -> Result<u64, Failure> {
-    brokers.iter().try_fold(0, |max, broker| Ok(read(broker.pid())?.max(max)))
+impl DerefMut for Brokers {
+    fn deref_mut(&mut self) -> &mut Cluster {
+        &mut self.cluster
+    }
+}
+
+/// Runs `command`, and fails with its output unless it succeeds.
+pub(super) fn succeed(command: &mut Command) -> Result<(), Failure> {
+    let output = command.output().map_err(|error| failed("run quorate", error))?;
+    if output.status.success() { Ok(()) } else { Err(failed(&format!("run {command:?}"), text(&output))) }
+}
+
+/// The standard output and standard error of a command.
+pub(super) fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).trim_end().to_owned()
 }
 
 /// The disk space allocated to the files in `dir` and its subdirectories, in bytes.
@@ -322,14 +280,6 @@ pub(super) fn quorate() -> Result<PathBuf, Failure> {
     let own_path = std::env::current_exe().map_err(|error| failed("find the quorate executable", error))?;
     let program = Some(own_path.with_file_name("quorate")).filter(|path| path.is_file());
     program.ok_or_else(|| failed("find the quorate executable", "build it first: cargo build --release"))
-}
-
-/// The `[cluster]` TOML table for the member that listens on `members[index]`.
-pub(super) fn cluster_table(members: &[SocketAddr], index: usize) -> String {
-    let member = |(node, address)| format!("{{ node = {node}, address = \"{address}\" }}");
-    let list = (1..).zip(members).map(member).collect::<Vec<_>>().join(", ");
-    let (node, listen) = (index + 1, members[index]);
-    format!("[cluster]\nname = \"bench\"\nnode = {node}\nlisten = \"{listen}\"\nmembers = [{list}]\n")
 }
 
 /// Creates a temporary directory that is removed on drop.

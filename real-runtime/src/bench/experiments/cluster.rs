@@ -1,15 +1,15 @@
 //! Starts a cluster, and waits until it serves clients.
 
-use super::brokers::{BrokerProcess, LOG_ERRORS, cluster_table, free_addresses, quorate, temp_dir};
-use super::failed;
+use super::brokers::{Brokers, LOG_ERRORS};
 use super::fixed_load::{Case, Load};
+use super::retry::retry;
+use super::{failed, failure};
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::io;
-use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -21,23 +21,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 /// Connects a client, retrying until the node accepts it.
 pub(super) async fn connect_when_ready(endpoint: &Endpoint) -> io::Result<BenchClient> {
-    let attempts = async {
-        loop {
-            match BenchClient::connect(endpoint, "ready".to_owned(), true).await {
-                Ok(client) => return client,
-                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
-            }
-        }
-    };
-    timeout(READY_TIMEOUT, attempts)
-        .await
-        .map_err(|_| io::Error::other("timed out waiting for the node to accept a client"))
+    let attempt = async || BenchClient::connect(endpoint, "ready".to_owned(), true).await;
+    let connected = timeout(READY_TIMEOUT, retry(Duration::MAX, RETRY_DELAY, attempt)).await;
+    connected.map_err(|_| io::Error::other("timed out waiting for the node to accept a client"))?
 }
 
 /// Waits until each of `nodes` has accepted a client.
-pub(super) async fn wait_until_ready(nodes: &[BrokerProcess]) -> Result<(), Failure> {
-    for node in nodes {
-        let probe = async { connect_when_ready(node.endpoint()).await?.disconnect().await };
+pub(super) async fn wait_until_ready(nodes: &Brokers) -> Result<(), Failure> {
+    for (node, endpoint) in nodes.iter().zip(&nodes.endpoints) {
+        let probe = async { connect_when_ready(endpoint).await?.disconnect().await };
         probe.await.map_err(|error| {
             failed("start the nodes", format!("{error}; its log:\n{}", node.log().unwrap_or_default()))
         })?;
@@ -68,56 +60,44 @@ async fn wait_for_propagation(first: &Endpoint, last: &Endpoint) -> io::Result<(
 }
 
 /// Starts the nodes. The centralized architecture has only one.
-pub(super) fn start(
-    name: &'static str,
-    architecture: ArchitectureOption,
-) -> Result<Vec<BrokerProcess>, Failure> {
-    start_with(name, name, if architecture == ArchitectureOption::Centralized { 1 } else { NODES }, "")
+pub(super) fn start(architecture: ArchitectureOption) -> Result<Brokers, Failure> {
+    start_with(
+        architecture.name(),
+        if architecture == ArchitectureOption::Centralized { 1 } else { NODES },
+        "",
+    )
 }
 
 /// Starts a standalone node or a cluster, with default settings except for the TOML `options`.
-pub(super) fn start_nodes(count: usize, options: &str) -> Result<Vec<BrokerProcess>, Failure> {
-    start_with("quorate", "ownership", count, options)
+pub(super) fn start_nodes(count: usize, options: &str) -> Result<Brokers, Failure> {
+    Brokers::quorate(None)?.start_nodes(count, options)
 }
 
-/// Like [`start_nodes`], with the name of the processes and the architecture of the cluster.
-pub(super) fn start_with(
-    name: &'static str,
-    architecture: &str,
-    count: usize,
-    options: &str,
-) -> Result<Vec<BrokerProcess>, Failure> {
-    start_program(&quorate()?, name, architecture, count, options)
-}
-
-/// Like [`start_with`], with the executable `program`.
-pub(super) fn start_program(
-    program: &Path,
-    name: &'static str,
-    architecture: &str,
-    count: usize,
-    options: &str,
-) -> Result<Vec<BrokerProcess>, Failure> {
-    let addresses = free_addresses(2 * count)?;
-    let (clients, members) = addresses.split_at(count);
-    let mut nodes = Vec::with_capacity(count);
-    for (index, address) in clients.iter().enumerate() {
-        let cluster = if count > 1 {
-            format!("{}architecture = \"{architecture}\"\n", cluster_table(members, index))
-        } else {
-            String::new()
-        };
-        let options = format!("{options}{cluster}");
-        nodes.push(BrokerProcess::node_of(program, name, *address, LOG_ERRORS, &options, temp_dir()?)?);
+/// Like [`start_nodes`], with the architecture of the cluster.
+pub(super) fn start_with(architecture: &str, count: usize, options: &str) -> Result<Brokers, Failure> {
+    let nodes = Brokers::quorate(None)?.with_nodes(count, &format!("{LOG_ERRORS}{options}"))?;
+    if count > 1 {
+        let option = format!("architecture = '{architecture}'\n");
+        nodes.iter().try_for_each(|node| node.configure(&option)).map_err(failure)?;
     }
-    nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
-    Ok(nodes)
+    nodes.start()
+}
+
+/// Like [`start_nodes`], and waits until all nodes accept clients. A cluster first gets the time `settle` to
+/// balance its leaders.
+pub(super) async fn start_settled(count: usize, settle: Duration, options: &str) -> Result<Brokers, Failure> {
+    let nodes = start_nodes(count, options)?;
+    if count > 1 {
+        tokio::time::sleep(settle).await;
+    }
+    wait_until_ready(&nodes).await.map(|()| nodes)
 }
 
 /// Connects the publishers of `case` to the first node and its subscribers to the last, and waits
 /// until the subscriptions are in effect.
-pub(super) async fn prepare_load(nodes: &[BrokerProcess], case: Case) -> io::Result<Load> {
-    let (first, last) = (nodes[0].endpoint(), nodes[nodes.len() - 1].endpoint());
+pub(super) async fn prepare_load(nodes: &Brokers, case: Case) -> io::Result<Load> {
+    let first = nodes.endpoint();
+    let last = &nodes.endpoints[nodes.len() - 1];
     drop(connect_when_ready(first).await?);
     drop(connect_when_ready(last).await?);
     let load = Load::prepare(first, last, case).await?;

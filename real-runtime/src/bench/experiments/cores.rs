@@ -5,7 +5,7 @@
 //! call. The broker still writes each message separately, because each publisher has only one
 //! message in flight.
 
-use super::brokers::{BrokerProcess, free_addresses, temp_dir};
+use super::brokers::Brokers;
 use super::{Options, failed};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, Version};
@@ -60,15 +60,12 @@ pub(super) fn run(options: &Options) -> Result<String, Failure> {
     Ok(out)
 }
 
-fn start(io_threads: u8) -> Result<BrokerProcess, Failure> {
-    let options = format!("net.io_threads_max = {io_threads}");
-    let mut node = BrokerProcess::node("quorate", free_addresses(1)?[0], &options, temp_dir()?)?;
-    node.wait_until_listening()?;
-    Ok(node)
+fn start(io_threads: u8) -> Result<Brokers, Failure> {
+    Brokers::quorate(None)?.start_nodes(1, &format!("net.io_threads_max = {io_threads}"))
 }
 
 /// Runs one round. Returns one value per column of [`TITLES`].
-fn measure(node: &BrokerProcess) -> Result<[f64; 4], Failure> {
+fn measure(node: &Brokers) -> Result<[f64; 4], Failure> {
     let topics = (0..PUBLISHERS).map(|number| TopicClients::connect(node.endpoint().address(), number));
     let mut topics =
         topics.collect::<io::Result<Vec<_>>>().map_err(|error| failed("connect the clients", error))?;

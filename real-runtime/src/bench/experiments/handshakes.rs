@@ -2,8 +2,7 @@
 //!
 //! A connect consists of a full handshake, CONNECT with a clean session, DISCONNECT and the close.
 
-use super::brokers::{BrokerProcess, free_addresses, temp_dir};
-use super::prepared::{Program, succeed};
+use super::brokers::Brokers;
 use super::{Options, failed};
 use futures_util::future::try_join_all;
 use quorate_common::error::Failure;
@@ -28,10 +27,9 @@ const TITLES: [&str; 3] =
 
 /// Measures the cases alternately, and returns a Markdown table.
 pub(super) async fn run(options: &Options, baseline: Option<&Path>) -> Result<String, Failure> {
-    let dir = temp_dir()?;
-    let program = Program::new(baseline, dir.path())?;
-    succeed(&mut program.command("certs certs broker,127.0.0.1"))?;
-    let nodes = [start(&program, 0)?, start(&program, 1)?];
+    let start =
+        |threads| Brokers::quorate(baseline)?.start_tls_node(&format!("net.io_threads_max = {threads}"));
+    let nodes = [start(0)?, start(1)?];
     let mut results = CASES.map(|_| Vec::<[f64; 3]>::new());
     for round in 1..=options.rounds {
         for ((name, io_threads, clients), rounds) in CASES.into_iter().zip(&mut results) {
@@ -51,22 +49,8 @@ pub(super) async fn run(options: &Options, baseline: Option<&Path>) -> Result<St
     Ok(out)
 }
 
-fn start(program: &Program<'_>, io_threads: usize) -> Result<BrokerProcess, Failure> {
-    let (address, file) = (free_addresses(1)?[0], format!("{io_threads}.toml"));
-    let config = format!(
-        "listen = []\ndata = 'data-{io_threads}'\nlog.level = 'error'\nnet.io_threads_max = {io_threads}\n\
-         [tls]\nlisten = ['{address}']\ncertificate = 'certs/broker.crt'\nkey = 'certs/broker.key'\n"
-    );
-    program.write(&file, &config)?;
-    let command = program.command(&format!("serve --until-stdin-ends --config {file}"));
-    let endpoint = Endpoint::encrypted(address, &program.dir.join("certs/ca.crt"))?;
-    let mut node = BrokerProcess::spawn("quorate", command, endpoint, temp_dir()?)?;
-    node.wait_until_listening()?;
-    Ok(node)
-}
-
 /// Runs one round. Returns one value per column of [`TITLES`].
-async fn measure(node: &BrokerProcess, clients: usize) -> Result<[f64; 3], Failure> {
+async fn measure(node: &Brokers, clients: usize) -> Result<[f64; 3], Failure> {
     reconnect(node.endpoint(), clients, WARM_UP).await?;
     let pid = node.pid();
     let (core, all, started) = (core_cpu(pid)?, cpu(pid)?, Instant::now());

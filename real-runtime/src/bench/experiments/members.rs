@@ -1,7 +1,7 @@
 //! Measures the memory and disk usage of cluster members under transient traffic: many publishers,
 //! one subscriber with a clean session, and no retained messages or persistent sessions.
 
-use super::brokers::{BrokerProcess, disk_usage, largest};
+use super::brokers::{Brokers, disk_usage};
 use super::fixed_load::Case;
 use super::{MIB, Options, cluster, failed};
 use broker_core::codec::QoS;
@@ -9,6 +9,7 @@ use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
+use quorate_process::Node;
 use std::cell::Cell;
 use std::convert::Infallible;
 
@@ -36,7 +37,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
         CASE.name()
     );
     out += &header("messages", ["resident memory, MiB", "peak resident memory, MiB", "peak disk usage, MiB"]);
-    let nodes = cluster::start("ownership", ArchitectureOption::Ownership)?;
+    let nodes = cluster::start(ArchitectureOption::Ownership)?;
 
     let mut messages = 0;
     for round in 0..*rounds {
@@ -45,7 +46,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
             .block_on(load(&nodes, *deliveries))
             .map_err(|error| failed(&format!("run {}", CASE.name()), error))?;
         messages += delivered;
-        let values = [largest(&nodes, resident)?, largest(&nodes, peak)?, disk];
+        let values = [nodes.largest(resident)?, nodes.largest(peak)?, disk];
         let mib = |bytes: u64| format!("{:.0}", bytes as f64 / MIB);
         out += &row(&messages.to_string(), values.map(mib));
     }
@@ -54,10 +55,10 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 
 /// Publishes at the first node and subscribes at the last. Returns the number of deliveries, and
 /// the peak disk usage of any data directory, in bytes.
-async fn load(nodes: &[BrokerProcess], deliveries: u64) -> io::Result<(u64, u64)> {
+async fn load(nodes: &Brokers, deliveries: u64) -> io::Result<(u64, u64)> {
     let load = cluster::prepare_load(nodes, CASE).await?;
     let peak_disk = Rc::new(Cell::new(0));
-    let dirs = nodes.iter().map(BrokerProcess::data_dir).collect();
+    let dirs = nodes.iter().map(Node::data_dir).collect();
     let sampler = tokio::task::spawn_local(sample_disk_usage(dirs, peak_disk.clone()));
     let delivered = load.with_payload(vec![b'x'; PAYLOAD_BYTES].into()).run(deliveries).await;
     sampler.abort();

@@ -18,6 +18,7 @@ mod members;
 mod misuse;
 mod power_cut;
 mod prepared;
+mod retry;
 mod strace;
 mod timed;
 mod year;
@@ -196,4 +197,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
 /// Builds the error "cannot `action`: `error`".
 fn failed(action: &str, error: impl Display) -> Failure {
     Failure::run(format!("cannot {action}: {error}"))
+}
+
+/// Converts an error that already names its action, such as one of a cluster.
+fn failure(error: impl Display) -> Failure {
+    Failure::run(error.to_string())
 }

@@ -1,84 +1,116 @@
-//! Sets up nodes with `quorate prepare`, each on its own loopback address.
+//! Sets up nodes with `quorate prepare`, each on its own loopback address, and operates them without
+//! blocking the clients on this thread.
 
-use super::brokers::quorate;
-use super::failed;
+use super::brokers::{Brokers, succeed, text};
+use super::retry::retry;
+use super::{failed, failure};
 use quorate_common::config::MONITORING_PORT;
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
+use quorate_loadgen::Endpoint;
 use quorate_node::auth::Passwords;
-use std::io::Write as _;
+use quorate_process::{Node, Signal, Stage};
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
-use std::{array, fs, io};
+use std::process::Output;
+use std::time::Duration;
+use std::{array, io};
+use tokio::process::Command;
+use tokio::time::timeout;
 
 /// The ports that `quorate prepare` configures.
 pub(super) const CLIENT_PORT: u16 = 8883;
 const PORTS: [u16; 3] = [CLIENT_PORT, 7001, MONITORING_PORT];
 /// The number of loopback networks that are tried.
 const NETWORK_ATTEMPTS: u32 = 16;
+/// Timeout for a node to start, to stop, or to report a change.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The interval between runs of a command such as `quorate health`.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Runs `quorate prepare` in `dir`.
-pub(super) fn prepare(dir: &Path, arguments: &[&str], hosts: &[Ipv4Addr]) -> Result<(), Failure> {
-    let mut command = Command::new(quorate()?);
-    command.arg("prepare").args(arguments).args(hosts.iter().map(Ipv4Addr::to_string));
-    let output = command.current_dir(dir).output().map_err(|error| failed("run quorate", error))?;
-    if !output.status.success() {
-        return Err(failed("prepare the nodes", String::from_utf8_lossy(&output.stderr).trim_end()));
+/// Runs `quorate prepare` for the directory `site`, and adds its nodes.
+pub(super) fn prepare(
+    nodes: &mut Brokers,
+    site: &str,
+    flags: &str,
+    hosts: &[Ipv4Addr],
+) -> Result<(), Failure> {
+    succeed(
+        nodes.subcommand(&format!("prepare {site} {flags}")).args(hosts.iter().map(Ipv4Addr::to_string)),
+    )?;
+    for (number, &host) in (1..).zip(hosts) {
+        let dir = nodes.path(&format!("{site}/node-{number}"));
+        nodes.endpoints.push(Endpoint::encrypted((host, CLIENT_PORT).into(), &dir.join("ca.crt"))?);
+        nodes.add_prepared(dir);
     }
     Ok(())
 }
 
-/// The `quorate` executable under test, and the directory in which its commands run.
-pub(super) struct Program<'a> {
-    path: PathBuf,
-    pub(super) dir: &'a Path,
-}
-
-impl<'a> Program<'a> {
-    /// Selects `baseline`, or else the executable next to this one.
-    pub(super) fn new(baseline: Option<&Path>, dir: &'a Path) -> Result<Self, Failure> {
-        let path = match baseline {
-            Some(path) => {
-                path.canonicalize().map_err(|error| failed(&format!("find {}", path.display()), error))?
+/// Starts the stopped nodes, and waits until the first `members` nodes have printed `cluster ready`.
+pub(super) async fn start(nodes: &mut Brokers, members: usize) -> Result<(), Failure> {
+    nodes.start_all().map_err(failure)?;
+    for node in 0..members {
+        let probe = async || match nodes.check_running().and_then(|()| nodes[node].stage()) {
+            Ok(Stage::Down | Stage::Listening) => {
+                Err(format!("{} is not ready after {TIMEOUT:?}", nodes[node].name))
             }
-            None => quorate()?,
+            result => Ok(result),
         };
-        Ok(Program { path, dir })
+        retry(TIMEOUT, POLL_INTERVAL, probe).await.map_err(failure)?.map_err(failure)?;
     }
+    Ok(())
+}
 
-    /// A command with `arguments`, which are separated by spaces.
-    pub(super) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(&self.path);
-        command.args(arguments.split(' ')).current_dir(self.dir);
-        command
-    }
+/// Sends SIGTERM, and waits until the node has exited with status 0.
+pub(super) async fn stop(node: &mut Node) -> Result<(), Failure> {
+    node.signal(Signal::TERM).map_err(failure)?;
+    let problem = match retry(TIMEOUT, POLL_INTERVAL, async || node.exit_status().transpose().ok_or(())).await
+    {
+        // `kill` marks the node as stopped.
+        Ok(Ok(status)) if status.success() => return node.kill().map_err(failure),
+        Ok(status) => status.map_err(failure)?.to_string(),
+        Err(()) => format!("it still runs after {TIMEOUT:?}"),
+    };
+    Err(failed(&format!("stop {}", node.name), problem))
+}
 
-    pub(super) fn read(&self, name: &str) -> Result<String, Failure> {
-        fs::read_to_string(self.dir.join(name)).map_err(|error| failed(&format!("read {name}"), error))
-    }
-
-    pub(super) fn write(&self, name: &str, text: &str) -> Result<(), Failure> {
-        fs::write(self.dir.join(name), text).map_err(|error| failed(&format!("write {name}"), error))
+/// Runs `quorate` on the machine of `node`, and fails with its output unless it succeeds.
+pub(super) async fn run(node: &Node, arguments: &str) -> Result<(), Failure> {
+    let output = output(node, arguments).await?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(failed(&format!("run `quorate {arguments}`"), text(&output)))
     }
 }
 
-/// Runs `command`, and fails with its output unless it succeeds.
-pub(super) fn succeed(command: &mut Command) -> Result<(), Failure> {
-    let output = command.output().map_err(|error| failed("run quorate", error))?;
-    if output.status.success() { Ok(()) } else { Err(failed(&format!("run {command:?}"), text(&output))) }
+/// Runs a subcommand with the configuration of `node` until it succeeds.
+pub(super) async fn run_until_accepted(node: &Node, arguments: &str) -> Result<(), Failure> {
+    poll(node, arguments, "accept a command", |output| output.status.success().then_some(())).await
 }
 
-/// Appends the TOML `tables` to the configuration in a node's directory.
-pub(super) fn configure(dir: &Path, tables: &str) -> Result<(), Failure> {
-    let file = fs::File::options().append(true).open(dir.join("quorate.toml"));
-    let written = file.and_then(|mut file| file.write_all(tables.as_bytes()));
-    written.map_err(|error| failed("write a configuration file", error))
+/// Runs a subcommand with the configuration of `node` until `accept` returns a value. After a timeout, the
+/// error says that the node does not reach `goal`.
+pub(super) async fn poll<T>(
+    node: &Node,
+    arguments: &str,
+    goal: &str,
+    accept: impl Fn(&Output) -> Option<T>,
+) -> Result<T, Failure> {
+    let probe = async || {
+        let output = output(node, &format!("{arguments} --config quorate.toml")).await?;
+        accept(&output).ok_or_else(|| {
+            failure(format!("{} does not {goal}; `quorate {arguments}` prints: {}", node.name, text(&output)))
+        })
+    };
+    retry(TIMEOUT, PROBE_INTERVAL, probe).await
 }
 
-/// The standard output and standard error of a command.
-pub(super) fn text(output: &Output) -> String {
-    String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).trim_end().to_owned()
+async fn output(node: &Node, arguments: &str) -> Result<Output, Failure> {
+    let mut command = Command::from(node.subcommand(arguments));
+    let output = async { timeout(COMMAND_TIMEOUT, command.kill_on_drop(true).output()).await? };
+    output.await.map_err(|error| failed(&format!("run `quorate {arguments}`"), error))
 }
 
 /// Finds a loopback address for each node, on which all its ports are free.

@@ -1,6 +1,5 @@
 //! The node processes of a run. Applies the scenario's faults to them, and handles their exits.
 
-use super::faketime::WallClock;
 use super::log_parser::{self, NotALogRecord};
 use super::reconnect_loop::ReconnectLoopDetector;
 use super::volume::Volume;
@@ -9,7 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use quorate_node::os::child::{Child, ChildEvent};
-use quorate_process::StatusLine;
+use quorate_process::{StatusLine, WallClock};
 use sim::conductor::Cue;
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};
@@ -73,6 +72,7 @@ struct ProcessNodeState {
     is_retired: bool,
     /// The node's wall clock, if the scenario changes it.
     wall: Option<WallClock>,
+    wall_offset_ms: i64,
     stderr_tail: VecDeque<String>,
 }
 
@@ -151,8 +151,8 @@ impl ProcessNodes {
                     process_node.volume.borrow().flip_bit(&mut self.rng.borrow_mut())?;
                     state.is_corrupted = true;
                 }
-                let program = || Command::new(&self.program);
-                let command = state.wall.as_ref().map_or_else(program, |wall| wall.command(&self.program));
+                let mut command = Command::new(&self.program);
+                state.wall.iter().for_each(|wall| wall.attach(&mut command));
                 let child = Rc::new(RefCell::new(Child::start_with(command.into(), &process_node.config)?));
                 state.process = Some(child.clone());
                 spawn_local(watch_process(
@@ -191,12 +191,9 @@ impl ProcessNodes {
                     }
                     FaultKind::Stop { .. } => process_node.stop()?,
                     FaultKind::WallJump { by_ms, .. } => {
-                        process_node
-                            .state
-                            .borrow_mut()
-                            .wall
-                            .iter_mut()
-                            .try_for_each(|wall| wall.jump(*by_ms))?;
+                        let state = &mut *process_node.state.borrow_mut();
+                        state.wall_offset_ms += by_ms;
+                        state.wall.iter().try_for_each(|wall| wall.set_offset_ms(state.wall_offset_ms))?;
                     }
                     _ => {}
                 }

@@ -3,14 +3,14 @@
 use crate::error::{Error, Result};
 use crate::files;
 use crate::process::{self, CommandExt};
-use quorate_process::{Process, log_to};
-use std::fs::{self, File};
-use std::io::{self, PipeWriter};
+use quorate_process::{Cluster, Node};
+use std::io::{self, PipeReader, PipeWriter};
+use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::time::Duration;
+use std::{env, fmt, fs};
 
 pub(super) const STANDALONE: &str = "127.0.61.1";
 pub(super) const CLUSTER: [&str; 3] = ["127.0.62.1", "127.0.62.2", "127.0.62.3"];
@@ -18,7 +18,8 @@ const RMQTT: [&str; 3] = ["127.0.63.1", "127.0.63.2", "127.0.63.3"];
 const MOSQUITTO: &str = "127.0.64.1";
 const BASELINE: &str = "127.0.65.1";
 const MQTT_PORT: u16 = 21883;
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const PEER_PORT: u16 = 27883;
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A cleanup script that waits until its standard input is closed, then removes the directory `$0` and kills
 /// its process group, which contains the brokers. It works even if a signal ends xtask.
@@ -30,14 +31,16 @@ pub(super) struct Testbed {
     pub(super) probe_workload: &'static str,
     quorate: PathBuf,
     dir: PathBuf,
-    /// Each broker process, with its IP address.
-    brokers: Vec<(&'static str, Process)>,
+    /// The name of each broker is its IP address.
+    brokers: Cluster,
     /// The arguments of `quorate bench` that select all started brokers.
     bench_targets: Vec<String>,
     /// The cleanup process, which runs [`JANITOR_SCRIPT`]. It leads a process group that contains only itself
     /// and the brokers.
     janitor: Child,
     janitor_input: Option<PipeWriter>,
+    /// The standard input of the brokers, which ends only with the cleanup process.
+    janitor_output: PipeReader,
 }
 
 /// The MQTT addresses of the brokers on `hosts`.
@@ -51,34 +54,29 @@ impl Testbed {
         fs::create_dir(&dir).map_err(Error::file(&dir))?;
         let spawn_error = |source| Error::Spawn { command: "sh".to_owned(), source };
         let (reader, writer) = io::pipe().map_err(spawn_error)?;
-        let janitor =
-            Command::new("sh").args(["-c", JANITOR_SCRIPT]).arg(&dir).stdin(reader).process_group(0).spawn();
+        let (janitor_output, stdout) = io::pipe().map_err(spawn_error)?;
+        let mut janitor = Command::new("sh");
+        janitor.args(["-c", JANITOR_SCRIPT]).arg(&dir).stdin(reader).stdout(stdout).process_group(0);
         Ok(Testbed {
             probe_workload: "pairs",
+            brokers: Cluster::new(&quorate, &dir).map_err(failure)?,
             quorate,
             dir,
-            brokers: Vec::new(),
             bench_targets: Vec::new(),
-            janitor: janitor.map_err(spawn_error)?,
+            janitor: janitor.spawn().map_err(spawn_error)?,
             janitor_input: Some(writer),
+            janitor_output,
         })
     }
 
     /// Starts a standalone Quorate node, whose results are the first column of every comparison table.
     pub(super) fn start_standalone(&mut self) -> Result<()> {
-        self.spawn_quorate(STANDALONE, "error", "")?;
+        self.add_quorate(&[STANDALONE], "error")?;
         self.add_target(None, &[STANDALONE])
     }
 
     pub(super) fn start_cluster(&mut self, log_level: &str) -> Result<()> {
-        let member = |(node, host)| format!("{{ node = {node}, address = '{host}:27883' }}");
-        let members = (1..).zip(CLUSTER).map(member).collect::<Vec<_>>().join(", ");
-        for (node, host) in (1..).zip(CLUSTER) {
-            let cluster = format!(
-                "cluster = {{ name = 'measure', node = {node}, listen = '{host}:27883', members = [{members}] }}"
-            );
-            self.spawn_quorate(host, log_level, &cluster)?;
-        }
+        self.add_quorate(&CLUSTER, log_level)?;
         self.add_target(Some("three"), &CLUSTER)
     }
 
@@ -110,7 +108,7 @@ max_inflight = 1000
 "#,
                 self.dir
             );
-            self.spawn(host, &program, &["--config", "broker.toml"], &config)?;
+            self.add_program(host, &program, &["--config", "broker.toml"], &config)?;
         }
         self.add_target(Some("rmqtt"), &RMQTT)
     }
@@ -120,13 +118,13 @@ max_inflight = 1000
         let config = format!(
             "listener {MQTT_PORT} {MOSQUITTO}\nallow_anonymous true\nlog_type none\nset_tcp_nodelay true\n"
         );
-        self.spawn(MOSQUITTO, &program, &["-c", "broker.toml"], &config)?;
+        self.add_program(MOSQUITTO, &program, &["-c", "broker.toml"], &config)?;
         self.add_target(Some("mosquitto"), &[MOSQUITTO])
     }
 
     /// Starts the example `bare`, a tokio server that answers CONNECT without parsing it.
     pub(super) fn start_baseline(&mut self, program: &Path) -> Result<()> {
-        self.spawn(BASELINE, program, &[&format!("{BASELINE}:{MQTT_PORT}")], "")?;
+        self.add_program(BASELINE, program, &[&format!("{BASELINE}:{MQTT_PORT}")], "")?;
         self.add_target(Some("tokio"), &[BASELINE])
     }
 
@@ -151,31 +149,15 @@ max_inflight = 1000
     /// Waits until a trial `quorate bench` run against all brokers on `hosts` succeeds.
     pub(super) fn wait_until_serving(&mut self, hosts: &[&str]) -> Result<()> {
         let options = format!("--workload {} --rate 100 --seconds 1 --warm-up 0", self.probe_workload);
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            let probe = self.bench(&addresses(hosts), &options)?.0.capture()?;
-            // Check for exited brokers even after a successful probe: a broker of another measurement on the
-            // same address may have answered it.
-            for (host, child) in &mut self.brokers {
-                if let Some(status) = child.try_wait().map_err(Error::file(*host))? {
-                    return Err(Error::Check(format!(
-                        "the broker on {host} exited ({status}); is another measurement running? Its log:\n{}",
-                        files::read(self.dir.join(*host).join("log"))?
-                    )));
-                }
-            }
-            if probe.status.success() {
-                return Ok(());
-            }
-            if Instant::now() >= deadline {
-                return Err(Error::Check(format!(
-                    "{}\nThe brokers' logs:\n{}",
-                    probe.into_error(),
-                    self.logs()?
-                )));
-            }
-            thread::sleep(Duration::from_millis(200));
-        }
+        let BenchCommand(mut bench) = self.bench(&addresses(hosts), &options)?;
+        let probe = || {
+            bench
+                .capture()
+                .and_then(|run| if run.status.success() { Ok(()) } else { Err(run.into_error()) })
+                .map_err(|error| io::Error::other(error.to_string()))
+        };
+        let served = self.brokers.wait_until(PROBE_INTERVAL, probe);
+        served.map_err(|error| failure(format!("{error}\nIs another measurement running?")))
     }
 
     /// The resident memory of the broker on `host`, in KiB.
@@ -190,12 +172,18 @@ max_inflight = 1000
 
     /// The logs of all brokers, concatenated.
     pub(super) fn logs(&self) -> Result<String> {
-        self.brokers.iter().map(|(host, _)| files::read(self.dir.join(host).join("log"))).collect()
+        self.brokers.logs().map_err(failure)
     }
 
-    /// Waits until the brokers on `hosts` are ready, and adds them as one target of `quorate bench`, which is
-    /// one column in its results.
+    /// Starts the newest brokers, which are on `hosts`, and waits until they are ready. They become one target
+    /// of `quorate bench`, which is one column in its results.
     fn add_target(&mut self, name: Option<&str>, hosts: &[&str]) -> Result<()> {
+        for (node, host) in self.brokers.iter_mut().filter(|node| node.pid().is_none()).zip(hosts) {
+            node.name = (*host).to_owned();
+            node.command.stdin(self.janitor_output.try_clone().map_err(failure)?);
+            node.command.process_group(self.janitor.id().cast_signed());
+            node.start().map_err(failure)?;
+        }
         self.wait_until_serving(hosts)?;
         match name {
             None => self.bench_targets.extend(addresses(hosts)),
@@ -209,39 +197,43 @@ max_inflight = 1000
     }
 
     fn pid(&self, host: &str) -> u32 {
-        let (_, child) =
-            self.brokers.iter().find(|(other, _)| *other == host).expect("the broker was started");
-        child.pid()
+        self.brokers
+            .iter()
+            .find(|node| node.name == host)
+            .and_then(Node::pid)
+            .expect("the broker was started")
     }
 
-    fn spawn_quorate(&mut self, host: &'static str, log_level: &str, more_config: &str) -> Result<()> {
-        let config = format!(
-            "listen = ['{host}:{MQTT_PORT}']\ndata = 'data'\nlog.level = '{log_level}'\n{more_config}\n"
-        );
-        self.spawn(host, &self.quorate.clone(), &["serve", "--config", "broker.toml"], &config)
+    fn add_quorate(&mut self, hosts: &[&str], log_level: &str) -> Result<()> {
+        let ips = hosts.iter().map(|host| host.parse().expect("the host is an IP address"));
+        let addresses =
+            Vec::from_iter(ips.map(|ip| [MQTT_PORT, PEER_PORT].map(|port| SocketAddr::new(ip, port))));
+        self.brokers
+            .add_founders("measure", &addresses, &format!("log.level = '{log_level}'"))
+            .map_err(failure)
     }
 
-    /// Runs `program` in the directory for `host`, where `config` is stored as `broker.toml`.
-    fn spawn(&mut self, host: &'static str, program: &Path, args: &[&str], config: &str) -> Result<()> {
-        let dir = self.dir.join(host);
-        files::write(dir.join("broker.toml"), config)?;
-        let log_path = dir.join("log");
-        let mut command = Command::new(program);
-        command.args(args).current_dir(dir).stdin(Stdio::null());
-        File::create(&log_path)
-            .and_then(|file| log_to(&mut command, file))
-            .map_err(Error::file(&log_path))?;
-        let child = Process::spawn(command.process_group(self.janitor.id().cast_signed()))
-            .map_err(|source| Error::Spawn { command: program.display().to_string(), source })?;
-        self.brokers.push((host, child));
-        Ok(())
+    /// Adds `program`, with a directory in which `config` is stored as `broker.toml`.
+    fn add_program(&mut self, host: &str, program: &Path, args: &[&str], config: &str) -> Result<()> {
+        let set_up = |dir: &Path| {
+            let mut command = Command::new(program);
+            command.args(args).current_dir(dir);
+            fs::write(dir.join("broker.toml"), config).map(|()| command)
+        };
+        self.brokers.add_program(host, set_up).map_err(failure)
     }
+}
+
+fn failure(error: impl fmt::Display) -> Error {
+    Error::Check(error.to_string())
 }
 
 impl Drop for Testbed {
     fn drop(&mut self) {
         // Kill the brokers before the cleanup process removes their files.
-        self.brokers.clear();
+        if let Err(error) = self.brokers.kill_all() {
+            eprintln!("{error}");
+        }
         self.janitor_input = None;
         // An error means that the process has already exited.
         let _ = self.janitor.wait();

@@ -2,13 +2,13 @@
 //! messages, so the two healthy nodes must deliver them without the faulty one.
 
 use super::history::{Fault, FaultKind, Link};
-use super::nodes::{HUNG_NODE, Health};
+use super::nodes::{HUNG_NODE, wait_until_disk_stalled, wait_until_healthy};
 use super::roster::{Client, Kind, NODES};
 use super::usage::Stopwatch;
 use super::{CATCH_UP_TIMEOUT, Lab, POLL_INTERVAL, features};
-use crate::experiments::failed;
+use crate::experiments::{failed, failure, prepared};
 use quorate_common::error::Failure;
-use quorate_process::Signal;
+use quorate_process::{Node, Signal};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,27 +28,27 @@ impl Lab {
     /// Kills the node that runs the bridge, or without a bridge the first node.
     pub(super) async fn kill(&mut self) -> Result<(), Failure> {
         let (node, victims) = self.aim_at_bridge().await?;
-        let mut survivors = self.nodes.pids();
+        let mut survivors = self.member_pids();
         survivors.remove(node);
         let stopwatch = Stopwatch::start(survivors)?;
-        self.begin_fault(FaultKind::Kill, &[node], &victims);
-        self.nodes.kill(node);
+        self.begin_fault(FaultKind::Kill, &[node], &victims)?;
+        self.nodes[node].kill().map_err(failure)?;
         sleep(FAULT_DURATION).await;
         self.usage.failover = stopwatch.stop()?;
         self.catch_up().await?;
-        self.nodes.restart(&[node]).await?;
+        prepared::start(&mut self.nodes, NODES).await?;
         self.end_faults();
         Ok(())
     }
 
     pub(super) async fn hang_disk(&mut self) -> Result<(), Failure> {
-        self.begin_fault(FaultKind::HungDisk, &[HUNG_NODE], &self.victims());
-        self.nodes.disk.hang()?;
+        self.begin_fault(FaultKind::HungDisk, &[HUNG_NODE], &self.victims())?;
+        self.disk.hang()?;
         sleep(FAULT_DURATION).await;
-        self.nodes.wait_for_health(HUNG_NODE, Health::DiskStalled).await?;
+        wait_until_disk_stalled(&self.nodes[HUNG_NODE]).await?;
         self.catch_up().await?;
-        self.nodes.disk.release()?;
-        self.nodes.wait_for_health(HUNG_NODE, Health::Ready).await?;
+        self.disk.release()?;
+        wait_until_healthy(&self.nodes[HUNG_NODE]).await?;
         self.end_faults();
         Ok(())
     }
@@ -57,16 +57,16 @@ impl Lab {
     pub(super) async fn freeze(&mut self) -> Result<(), Failure> {
         self.return_clients_home().await?;
         let (node, victims) = self.aim_at_bridge().await?;
-        self.begin_fault(FaultKind::Freeze, &[node], &victims);
-        self.nodes.signal(node, Signal::STOP)?;
+        self.begin_fault(FaultKind::Freeze, &[node], &victims)?;
+        self.nodes[node].signal(Signal::STOP).map_err(failure)?;
         sleep(FAULT_DURATION).await;
         // The ping timeout of the clients bounds this wait.
         while self.context.history.borrow().running.values().any(|link| *link == Link::Connected(node)) {
             sleep(POLL_INTERVAL).await;
         }
         self.catch_up().await?;
-        self.nodes.signal(node, Signal::CONT)?;
-        self.nodes.wait_for_health(node, Health::Ready).await?;
+        self.nodes[node].signal(Signal::CONT).map_err(failure)?;
+        wait_until_healthy(&self.nodes[node]).await?;
         self.end_faults();
         Ok(())
     }
@@ -74,10 +74,9 @@ impl Lab {
     /// Stops each node as soon as the previous one is ready, as in a rolling upgrade.
     pub(super) async fn restart_all(&mut self) -> Result<(), Failure> {
         for node in 0..NODES {
-            self.begin_fault(FaultKind::Terminate, &[node], &self.victims());
-            self.nodes.signal(node, Signal::TERM)?;
-            self.nodes.wait_until_stopped(node).await?;
-            self.nodes.restart(&[node]).await?;
+            self.begin_fault(FaultKind::Terminate, &[node], &self.victims())?;
+            prepared::stop(&mut self.nodes[node]).await?;
+            prepared::start(&mut self.nodes, NODES).await?;
             self.end_faults();
         }
         Ok(())
@@ -87,12 +86,12 @@ impl Lab {
     pub(super) async fn cut_power(&mut self) -> Result<(), Failure> {
         let (_, victims) = self.aim_at_bridge().await?;
         let all: [usize; NODES] = std::array::from_fn(|node| node);
-        self.begin_fault(FaultKind::PowerCut, &all, &victims);
+        self.begin_fault(FaultKind::PowerCut, &all, &victims)?;
         // Suspend them first, so that no node sees another one end.
-        all.into_iter().try_for_each(|node| self.nodes.signal(node, Signal::STOP))?;
-        all.into_iter().for_each(|node| self.nodes.kill(node));
+        self.nodes[..NODES].iter().try_for_each(|node| node.signal(Signal::STOP)).map_err(failure)?;
+        self.nodes[..NODES].iter_mut().try_for_each(Node::kill).map_err(failure)?;
         sleep(POWER_CUT_DURATION).await;
-        self.nodes.restart(&all).await?;
+        prepared::start(&mut self.nodes, NODES).await?;
         self.end_faults();
         self.catch_up_within(CATCH_UP_TIMEOUT + LOGIN_TIME * self.context.roster.devices as u32).await
     }
@@ -150,7 +149,9 @@ impl Lab {
 
     /// Records the start of a fault, and powers off the `victims`. Their sockets close only when this task
     /// next yields, so their will messages must survive the fault that the caller injects.
-    fn begin_fault(&self, kind: FaultKind, nodes: &[usize], victims: &[usize]) {
+    fn begin_fault(&mut self, kind: FaultKind, nodes: &[usize], victims: &[usize]) -> Result<(), Failure> {
+        // The fault must not hide an earlier crash.
+        self.nodes.check_running().map_err(failure)?;
         let description = match kind {
             FaultKind::Kill => "kill -9",
             FaultKind::HungDisk => "the disk hangs",
@@ -167,6 +168,7 @@ impl Lab {
             self.handles[&Client::Device(device)].abort();
             history.power_off(device);
         }
+        Ok(())
     }
 
     fn end_faults(&self) {

@@ -2,36 +2,37 @@
 
 use super::clients::Context;
 use super::history::{Message, Payload};
-use super::nodes::Nodes;
 use super::roster::{Client, REMOTE_NODE, Topic};
+use crate::experiments::prepared::{poll, run_until_accepted};
 use broker_core::auth::Password;
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use quorate_common::error::Failure;
 use quorate_loadgen::BenchClient;
+use quorate_process::Cluster;
 use serde_json::Value;
 use std::io;
 
-pub(super) async fn enable_presence(nodes: &Nodes) -> Result<(), Failure> {
+pub(super) async fn enable_presence(nodes: &Cluster) -> Result<(), Failure> {
     for node in [0, REMOTE_NODE] {
-        nodes.succeed(node, &["devices", "presence", "on"]).await?;
+        run_until_accepted(&nodes[node], "devices presence on").await?;
     }
     Ok(())
 }
 
-pub(super) async fn watch_rooms(nodes: &Nodes, context: &Context) -> Result<(), Failure> {
+pub(super) async fn watch_rooms(nodes: &Cluster, context: &Context) -> Result<(), Failure> {
     let after = format!("{}s", context.silence_limit().as_secs());
     for room in 0..context.roster.watched_rooms() {
         let filter = format!("lab/room-{room}/+/{}", Topic::Reading);
-        nodes.succeed(0, &["topics", "watch", &filter, "--after", &after]).await?;
+        run_until_accepted(&nodes[0], &format!("topics watch {filter} --after {after}")).await?;
     }
     Ok(())
 }
 
 /// Waits until the bridge is connected, and returns the index of the node that runs it.
-pub(super) async fn bridge_node(nodes: &Nodes) -> Result<usize, Failure> {
-    let node = nodes.poll(0, &["bridges", "--json"], "report a connected bridge", |output| {
+pub(super) async fn bridge_node(nodes: &Cluster) -> Result<usize, Failure> {
+    let node = poll(&nodes[0], "bridges --json", "report a connected bridge", |output| {
         let list: Value = serde_json::from_slice(&output.stdout).ok()?;
         let bridge = Some(&list["items"][0]).filter(|bridge| bridge["state"] == "connected")?;
         usize::try_from(bridge["node"].as_u64()?).ok()?.checked_sub(1)

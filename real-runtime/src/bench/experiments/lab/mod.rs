@@ -17,14 +17,16 @@ mod roster;
 mod table;
 mod usage;
 
-use super::{Options, failed};
+use super::brokers::Brokers;
+use super::{Options, failed, failure, prepared};
 use accounts::{Accounts, PROGRESS_STEP};
 use broker_core::auth::Password;
 use broker_core::time::WallTime;
 use clients::Context;
 use history::{History, Link, Stage};
+use hung_disk::HungDisk;
 use judge::{Findings, Outstanding, Rule};
-use nodes::{Health, Nodes};
+use nodes::wait_until_healthy;
 use quorate_common::error::Failure;
 use quorate_loadgen::client::Refusal;
 use quorate_loadgen::proc_stats::host_description;
@@ -79,7 +81,8 @@ struct Lab {
     handles: BTreeMap<Client, AbortHandle>,
     passwords: BTreeMap<Client, Password>,
     context: Rc<Context>,
-    nodes: Nodes,
+    nodes: Brokers,
+    disk: HungDisk,
     /// The fault-free time after the logins and after each recovery, in which shard leaders are rebalanced.
     settle: Duration,
     /// The results that were still outstanding at a timeout. Later checks do not wait for them again.
@@ -137,10 +140,10 @@ impl Lab {
         settle: Duration,
         deadline: Duration,
     ) -> Result<Self, Failure> {
-        let nodes = Nodes::start(roster.workload, accounts)?;
+        let (nodes, disk) = nodes::start(roster.workload, accounts)?;
         let context = Rc::new(Context {
             roster,
-            endpoints: nodes.endpoints(),
+            endpoints: nodes.endpoints.clone(),
             history: RefCell::new(History::new(roster)),
             interval: Duration::from_secs_f64((roster.devices as f64 / READINGS_PER_SECOND_MAX).max(1.0)),
             ping_timeout: deadline.min(CATCH_UP_TIMEOUT / 4),
@@ -152,7 +155,7 @@ impl Lab {
         let passwords =
             accounts.passwords.iter().map(|(client, it)| (*client, Password::new(it.clone()))).collect();
         let (tasks, handles, findings, summary, usage) = Default::default();
-        Ok(Lab { tasks, handles, passwords, context, nodes, settle, findings, summary, usage })
+        Ok(Lab { tasks, handles, passwords, context, nodes, disk, settle, findings, summary, usage })
     }
 
     /// Runs the `phases`, and returns their table. A failure lists all findings, and keeps the logs.
@@ -204,9 +207,9 @@ impl Lab {
             Phase::Audit => return self.audit().await,
         }
         self.announce(&format!("all nodes are healthy; running for {:?}", self.settle));
-        let stopwatch = Stopwatch::start(self.nodes.pids())?;
+        let stopwatch = Stopwatch::start(self.member_pids())?;
         sleep(self.settle).await;
-        self.nodes.check_running()?;
+        self.nodes.check_running().map_err(failure)?;
         if let Phase::Login = phase {
             self.usage.steady = stopwatch.stop()?;
         }
@@ -216,12 +219,10 @@ impl Lab {
     async fn log_in(&mut self) -> Result<(), Failure> {
         let roster = self.context.roster;
         self.announce("starting the nodes");
-        for node in 0..NODES {
-            self.nodes.wait_until_ready(node).await?;
-        }
+        prepared::start(&mut self.nodes, NODES).await?;
         self.check_wrong_password().await?;
         if roster.is_full() {
-            self.nodes.wait_for_health(REMOTE_NODE, Health::Ready).await?;
+            wait_until_healthy(&self.nodes[REMOTE_NODE]).await?;
             features::enable_presence(&self.nodes).await?;
             features::bridge_node(&self.nodes).await?;
         }
@@ -230,7 +231,7 @@ impl Lab {
         self.start_clients(&subscribers).await?;
         self.catch_up().await?;
         self.announce(&format!("connecting {} devices", roster.devices));
-        let stopwatch = Stopwatch::start(self.nodes.pids())?;
+        let stopwatch = Stopwatch::start(self.member_pids())?;
         self.start_clients(&(0..roster.devices).map(Client::Device).collect::<Vec<_>>()).await?;
         self.usage.logins = stopwatch.stop()?;
         features::watch_rooms(&self.nodes, &self.context).await
@@ -322,6 +323,11 @@ impl Lab {
             0 => Ok(()),
             _ => Err(Failure::run("the lab failed, and ended early because clients are not served")),
         }
+    }
+
+    /// The processes of the first site.
+    fn member_pids(&self) -> Vec<u32> {
+        self.nodes.pids()[..NODES].to_vec()
     }
 
     fn announce(&self, step: &str) {

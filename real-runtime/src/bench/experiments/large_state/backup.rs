@@ -3,16 +3,17 @@
 
 use super::bystander::Bystander;
 use super::fill::fill;
-use super::nodes::Nodes;
+use super::nodes::{self, wait_until_serving};
 use super::{BASELINE_DURATION, POLL_INTERVAL, latency, mib, seconds};
-use crate::experiments::brokers::{largest, quorate, temp_dir};
+use crate::experiments::brokers::{Brokers, temp_dir};
+use crate::experiments::cluster::connect_when_ready;
 use crate::experiments::{Options, failed};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{self, host_description};
 use quorate_loadgen::report::markdown::{header, row};
 use serde::Deserialize;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::runtime::LocalRuntime;
 use tokio::time::sleep;
@@ -72,18 +73,18 @@ async fn measure(count: usize, messages: usize) -> Result<[String; 9], Failure> 
     let context = |action: &'static str| move |error| failed(action, error);
     let dir = temp_dir()?;
     let file = dir.path().join("backup");
-    let source = Nodes::start(count, messages)?;
-    source.wait_until_serving().await.map_err(context("start the source"))?;
-    fill(source.first(), messages).await.map_err(context("store the messages"))?;
-    let bystander = Bystander::start(source.first()).await.map_err(context("connect"))?;
+    let source = nodes::start(count, messages)?;
+    wait_until_serving(&source).await.map_err(context("start the source"))?;
+    fill(source.endpoint(), messages).await.map_err(context("store the messages"))?;
+    let bystander = Bystander::start(source.endpoint()).await.map_err(context("connect"))?;
     sleep(BASELINE_DURATION).await;
-    let (idle_memory, began) = (largest(&source.brokers, proc_stats::resident)?, Instant::now());
+    let (idle_memory, began) = (source.largest(proc_stats::resident)?, Instant::now());
     let backup = execute("backup", &source, &file).await?;
     let samples = bystander.stop().await.map_err(context("measure the latency"))?;
     drop(source);
 
-    let target = Nodes::start(count, messages)?;
-    target.wait_until_ready().await.map_err(context("start the target"))?;
+    let target = nodes::start(count, messages)?;
+    connect_when_ready(target.endpoint()).await.map_err(context("start the target"))?;
     let restore = execute("restore", &target, &file).await?;
     let restored = execute("backup", &target, &dir.path().join("restored")).await?.contents;
     let totals = |contents: &Contents| (contents.queued, contents.retained);
@@ -105,17 +106,17 @@ async fn measure(count: usize, messages: usize) -> Result<[String; 9], Failure> 
 }
 
 /// Runs `quorate SUBCOMMAND` for `file` at the first of `nodes`, and samples the memory meanwhile.
-async fn execute(subcommand: &str, nodes: &Nodes, file: &Path) -> Result<Cost, Failure> {
+async fn execute(subcommand: &str, nodes: &Brokers, file: &Path) -> Result<Cost, Failure> {
     let action = format!("run `quorate {subcommand}`");
-    let mut command = Command::new(quorate()?);
-    command.args([subcommand, "--json", "--config"]).arg(nodes.brokers[0].config_file()).arg(file);
+    let mut command = nodes[0].subcommand(subcommand);
+    command.args(["--json", "--config", "quorate.toml"]).arg(file);
     let began = Instant::now();
     let mut child = command.stdout(Stdio::piped()).spawn().map_err(|error| failed(&action, error))?;
     let (mut command_memory, mut node_memory) = (0, 0);
     while child.try_wait().map_err(|error| failed(&action, error))?.is_none() {
         // A process that has just exited reports no memory.
         command_memory = proc_stats::peak(child.id()).unwrap_or(command_memory);
-        node_memory = node_memory.max(largest(&nodes.brokers, proc_stats::resident)?);
+        node_memory = node_memory.max(nodes.largest(proc_stats::resident)?);
         sleep(5 * POLL_INTERVAL).await;
     }
     let duration = began.elapsed();

@@ -10,12 +10,12 @@ mod nodes;
 mod snapshot_steps;
 pub(super) mod storm;
 
-use super::brokers::{BrokerProcess, largest};
-use super::{MIB, Options, failed};
+use super::brokers::Brokers;
+use super::{MIB, Options, failed, failure};
 use broker_core::codec::QoS;
 use bystander::Bystander;
 use fill::{Publisher, fill};
-use nodes::Nodes;
+use nodes::{snapshots, wait_until_serving};
 use quorate_common::error::Failure;
 use quorate_loadgen::meter::Meter;
 use quorate_loadgen::proc_stats::{self, host_description};
@@ -119,35 +119,35 @@ fn latency(latency: Percentiles) -> String {
 }
 
 fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<Results, Failure> {
-    let mut nodes = Nodes::start(count, messages)?;
+    let mut nodes = nodes::start(count, messages)?;
     let context = |action: &'static str| move |error| failed(action, error);
-    runtime.block_on(nodes.wait_until_serving()).map_err(context("start the nodes"))?;
-    runtime.block_on(fill(nodes.first(), messages)).map_err(context("store the messages"))?;
-    let processes: Vec<u32> = nodes.brokers.iter().map(BrokerProcess::pid).collect();
+    runtime.block_on(wait_until_serving(&nodes)).map_err(context("start the nodes"))?;
+    runtime.block_on(fill(nodes.endpoint(), messages)).map_err(context("store the messages"))?;
+    let processes = nodes.pids();
     let meter = Meter::start(&processes)?;
     runtime
-        .block_on(fill::publish_matched(nodes.first(), messages, MATCHED_PUBLISHES))
+        .block_on(fill::publish_matched(nodes.endpoint(), messages, MATCHED_PUBLISHES))
         .map_err(context("publish"))?;
     let publish_cpu_us = meter.cpu_us_per_message(MATCHED_PUBLISHES as u64)?;
-    let (resident, disk) = (largest(&nodes.brokers, proc_stats::resident)?, nodes.disk()?);
+    let (resident, disk) = (nodes.largest(proc_stats::resident)?, nodes.disk()?);
     let (snapshot, latency, baseline_latency) =
         runtime.block_on(run_bystander(&nodes)).map_err(context("measure a snapshot"))?;
-    nodes.brokers.iter_mut().for_each(BrokerProcess::kill);
+    nodes.kill_all().map_err(failure)?;
     let restarted = Instant::now();
-    nodes.brokers.iter_mut().try_for_each(BrokerProcess::restart)?;
-    runtime.block_on(nodes.wait_until_serving()).map_err(context("restart the nodes"))?;
+    nodes.start_all().map_err(failure)?;
+    runtime.block_on(wait_until_serving(&nodes)).map_err(context("restart the nodes"))?;
     let restart = restarted.elapsed();
     Ok(Results { publish_cpu_us, resident, disk, snapshot, latency, baseline_latency, restart })
 }
 
 /// Publishes until every node has taken and persisted a snapshot. Returns the duration of the
 /// slowest snapshot, and the bystander's latency during and before the snapshots.
-async fn run_bystander(nodes: &Nodes) -> io::Result<(Duration, Percentiles, Percentiles)> {
-    let bystander = Bystander::start(nodes.first()).await?;
+async fn run_bystander(nodes: &Brokers) -> io::Result<(Duration, Percentiles, Percentiles)> {
+    let bystander = Bystander::start(nodes.endpoint()).await?;
     sleep(BASELINE_DURATION).await;
     let (baseline_end, stop_filler) = (Instant::now(), Rc::new(Cell::new(false)));
     let filler = tokio::task::spawn_local({
-        let (mut client, stop_filler) = (Publisher::connect(nodes.first()).await?, stop_filler.clone());
+        let (mut client, stop_filler) = (Publisher::connect(nodes.endpoint()).await?, stop_filler.clone());
         async move {
             while !stop_filler.get() {
                 let batch = (0..FILLER_BATCH).map(|index| (format!("feed/{index}"), FILLER_BYTES));
@@ -156,10 +156,10 @@ async fn run_bystander(nodes: &Nodes) -> io::Result<(Duration, Percentiles, Perc
             io::Result::Ok(())
         }
     });
-    let before = nodes.snapshots()?;
+    let before = snapshots(nodes)?;
     let mut times: Vec<(Option<Instant>, Option<Instant>)> = vec![(None, None); before.len()];
     while times.iter().any(|(_, stored)| stored.is_none()) {
-        for (((started, stored), now), before) in times.iter_mut().zip(nodes.snapshots()?).zip(&before) {
+        for (((started, stored), now), before) in times.iter_mut().zip(snapshots(nodes)?).zip(&before) {
             if now.taken > before.taken {
                 started.get_or_insert_with(Instant::now);
             }

@@ -1,19 +1,12 @@
 //! The nodes under test, and their snapshot progress.
 
 use super::fill::Publisher;
-use crate::experiments::brokers::{BrokerProcess, cluster_table, disk_usage, free_addresses, temp_dir};
-use crate::experiments::cluster::{self, connect_when_ready};
-use crate::experiments::failed;
+use crate::experiments::brokers::Brokers;
+use crate::experiments::cluster::connect_when_ready;
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
-use quorate_loadgen::Endpoint;
-use std::time::Duration;
+use quorate_process::Node;
 use std::{fs, io};
-
-/// A standalone node, or the members of a cluster. The processes are killed on drop.
-pub(super) struct Nodes {
-    pub(super) brokers: Vec<BrokerProcess>,
-}
 
 /// The snapshot progress of a node.
 pub(super) struct Snapshots {
@@ -26,73 +19,27 @@ pub(super) struct Snapshots {
     pub(super) stored_upto: u64,
 }
 
-impl Nodes {
-    /// Starts `count` nodes, with a limit on retained messages slightly above `messages`.
-    pub(super) fn start(count: usize, messages: usize) -> Result<Self, Failure> {
-        let addresses = free_addresses(2 * count)?;
-        let (clients, members) = addresses.split_at(count);
-        let retained_max = messages + 1_000;
-        let start = |(index, address): (usize, &_)| {
-            let cluster = if count > 1 { cluster_table(members, index) } else { String::new() };
-            let options = format!("[limits]\nretained_messages_max = {retained_max}\n{cluster}");
-            let log = r#"{ level = "error,storage=debug", format = "json" }"#;
-            BrokerProcess::node_with_log("quorate", *address, log, &options, temp_dir()?)
-        };
-        Ok(Nodes { brokers: clients.iter().enumerate().map(start).collect::<Result<_, _>>()? })
-    }
+/// Starts `count` nodes that log their snapshots, with a limit on retained messages slightly above `messages`.
+pub(super) fn start(count: usize, messages: usize) -> Result<Brokers, Failure> {
+    let log = "log = { level = 'error,storage=debug', format = 'json' }";
+    let options = format!("{log}\nlimits.retained_messages_max = {}", messages + 1_000);
+    Brokers::quorate(None)?.with_nodes(count, &options)?.start()
+}
 
-    /// Starts `count` nodes with default settings, and waits until all accept clients. A cluster first
-    /// gets the time `settle` to balance its leaders.
-    pub(super) async fn with_defaults(count: usize, settle: Duration) -> Result<Self, Failure> {
-        Nodes::with_options(count, settle, "").await
-    }
+/// Waits until the first node has acknowledged a retained message, which requires a disk write.
+pub(super) async fn wait_until_serving(nodes: &Brokers) -> io::Result<()> {
+    connect_when_ready(nodes.endpoint()).await?;
+    let mut publisher = Publisher::connect(nodes.endpoint()).await?;
+    publisher.publish(QoS::AtLeastOnce, true, [("ready".to_owned(), 1)]).await
+}
 
-    /// Like [`Nodes::with_defaults`], except for the TOML `options`.
-    pub(super) async fn with_options(count: usize, settle: Duration, options: &str) -> Result<Self, Failure> {
-        let brokers = cluster::start_nodes(count, options)?;
-        if count > 1 {
-            tokio::time::sleep(settle).await;
-        }
-        cluster::wait_until_ready(&brokers).await?;
-        Ok(Nodes { brokers })
-    }
-
-    /// Waits until the first node accepts a client. Stores nothing.
-    pub(super) async fn wait_until_ready(&self) -> io::Result<()> {
-        connect_when_ready(self.first()).await.map(drop)
-    }
-
-    /// Waits until the first node has acknowledged a retained message, which requires a disk write.
-    pub(super) async fn wait_until_serving(&self) -> io::Result<()> {
-        self.wait_until_ready().await?;
-        Publisher::connect(self.first())
-            .await?
-            .publish(QoS::AtLeastOnce, true, [("ready".to_owned(), 1)])
-            .await
-    }
-
-    /// The client endpoint of the first node.
-    pub(super) fn first(&self) -> &Endpoint {
-        self.brokers[0].endpoint()
-    }
-
-    /// The largest disk usage of any node's data directory, in bytes.
-    pub(super) fn disk(&self) -> Result<u64, Failure> {
-        let max = self
-            .brokers
-            .iter()
-            .try_fold(0, |max, node| io::Result::Ok(disk_usage(&node.data_dir())?.max(max)));
-        max.map_err(|error| failed("read a data directory", error))
-    }
-
-    /// The snapshot progress of each node.
-    pub(super) fn snapshots(&self) -> io::Result<Vec<Snapshots>> {
-        self.brokers.iter().map(Snapshots::of).collect()
-    }
+/// The snapshot progress of each node.
+pub(super) fn snapshots(nodes: &Brokers) -> io::Result<Vec<Snapshots>> {
+    nodes.iter().map(Snapshots::of).collect()
 }
 
 impl Snapshots {
-    fn of(node: &BrokerProcess) -> io::Result<Self> {
+    fn of(node: &Node) -> io::Result<Self> {
         let log = node.log()?;
         let events = log.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
         let upto =

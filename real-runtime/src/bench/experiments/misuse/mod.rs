@@ -3,8 +3,8 @@
 
 mod clients;
 
-use super::brokers::{BrokerProcess, free_addresses, quorate, temp_dir};
-use super::{MIB, Options, failed};
+use super::brokers::{Brokers, LOG_ERRORS, free_addresses};
+use super::{MIB, Options, failed, failure};
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
@@ -15,10 +15,9 @@ use quorate_loadgen::proc_stats::{self, host_description};
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_loadgen::results::Percentiles;
 use quorate_loadgen::{BenchClient, Endpoint};
+use quorate_node::auth::Passwords;
 
-use std::io::{self, Write as _};
-use std::path::Path;
-use std::process::{Command, Stdio};
+use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 use tokio::runtime::LocalRuntime;
@@ -124,47 +123,21 @@ async fn run_bystander(endpoint: &Endpoint) -> io::Result<Vec<Duration>> {
 
 /// A node with a password file and a TLS listener, which also accepts anonymous clients.
 struct Target {
-    broker: BrokerProcess,
+    broker: Brokers,
     tls: std::net::SocketAddr,
 }
 
 impl Target {
     fn start() -> Result<Self, Failure> {
-        let program = quorate()?;
-        let dir = temp_dir()?;
+        let mut broker = Brokers::quorate(None)?;
+        let hash = Passwords::hash(b"right", false).map_err(|error| failed("hash a password", error))?;
+        broker.write("passwords", &format!("alice:{hash}\n"))?;
+        let passwords = broker.path("passwords");
         let addresses = free_addresses(2)?;
-        let (plain, tls) = (addresses[0], addresses[1]);
-        create_credentials(&program, dir.path())
-            .map_err(|error| failed("create certificates and a password file", error))?;
-        let path = dir.path().display();
-        let options = format!(
-            "allow_anonymous = true\npassword_file = \"{path}/passwords\"\n\
-             [tls]\nlisten = [\"{tls}\"]\ncertificate = \"{path}/certs/broker.crt\"\nkey = \"{path}/certs/broker.key\"\n"
-        );
-        let mut broker = BrokerProcess::node("quorate", plain, &options, dir)?;
-        broker.wait_until_listening()?;
-        Ok(Target { broker, tls })
-    }
-}
-
-fn create_credentials(program: &Path, dir: &Path) -> io::Result<()> {
-    let certs_status = Command::new(program)
-        .arg("certs")
-        .arg(dir.join("certs"))
-        .arg("broker")
-        .stdout(Stdio::null())
-        .status()?;
-    let mut passwd = Command::new(program)
-        .arg("passwd")
-        .arg(dir.join("passwords"))
-        .args(["alice", "--stdin"])
-        .stdin(Stdio::piped())
-        .spawn()?;
-    passwd.stdin.take().expect("stdin is piped").write_all(b"right\n")?;
-    let passwd_status = passwd.wait()?;
-    if certs_status.success() && passwd_status.success() {
-        Ok(())
-    } else {
-        Err(io::Error::other("`quorate certs` or `quorate passwd` failed"))
+        let tls = broker.tls_table(addresses[1])?;
+        let options = format!("{LOG_ERRORS}allow_anonymous = true\npassword_file = {passwords:?}\n{tls}");
+        broker.add_node(Some(addresses[0]), &options).map_err(failure)?;
+        broker.endpoints.push(addresses[0].into());
+        Ok(Target { broker: broker.start()?, tls: addresses[1] })
     }
 }

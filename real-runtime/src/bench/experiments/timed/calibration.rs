@@ -65,7 +65,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         for workload in CALIBRATION.into_iter().take(fitted).chain([VALIDATION]) {
             cases.push((testbed.targets.len(), architecture, nodes, workload, Vec::new()));
         }
-        testbed.add(name, cluster::start_with("quorate", architecture, nodes as usize, NODE_OPTIONS)?);
+        testbed.add(name, cluster::start_with(architecture, nodes as usize, NODE_OPTIONS)?);
     }
     if security.is_empty() || !cases.is_empty() {
         testbed.settle(options).await?;

@@ -12,7 +12,7 @@ mod security;
 pub(super) mod sensors;
 pub(super) mod system_calls;
 
-use super::brokers::BrokerProcess;
+use super::brokers::Brokers;
 use super::cluster::wait_until_ready;
 use super::{Options, failed};
 use broker_core::codec::QoS;
@@ -43,7 +43,7 @@ const fn durable_pairs(pairs: u32, speed: Speed, time: Duration) -> Plan {
 /// The brokers and clusters to compare. Their processes are killed on drop.
 struct Testbed {
     targets: Vec<Target>,
-    processes: Vec<BrokerProcess>,
+    processes: Vec<Brokers>,
     progress: Progress,
     /// The names of the third-party targets.
     peers: Vec<String>,
@@ -55,17 +55,17 @@ impl Testbed {
         Ok(Testbed { targets: Vec::new(), processes: Vec::new(), progress, peers: Vec::new() })
     }
 
-    fn add(&mut self, name: impl Into<String>, nodes: Vec<BrokerProcess>) {
+    fn add(&mut self, name: impl Into<String>, nodes: Brokers) {
         self.targets.push(Target {
             name: name.into(),
-            endpoints: nodes.iter().map(|node| node.endpoint().clone()).collect(),
-            processes: nodes.iter().map(BrokerProcess::pid).collect(),
+            endpoints: nodes.endpoints.clone(),
+            processes: nodes.pids(),
         });
-        self.processes.extend(nodes);
+        self.processes.push(nodes);
     }
 
     /// Adds a third-party broker. If it loses messages, the caller must report them.
-    fn add_peer(&mut self, name: String, nodes: Vec<BrokerProcess>) {
+    fn add_peer(&mut self, name: String, nodes: Brokers) {
         self.peers.push(name.clone());
         self.add(name, nodes);
     }
@@ -77,7 +77,10 @@ impl Testbed {
         }
         let ready = async {
             sleep(options.settle).await;
-            wait_until_ready(&self.processes).await
+            for nodes in &self.processes {
+                wait_until_ready(nodes).await?;
+            }
+            Ok(())
         };
         self.progress.unless_stopped(ready).await.ok_or_else(interrupted)?
     }

@@ -1,7 +1,6 @@
 //! Starts a NATS JetStream cluster that serves MQTT.
 
-use crate::experiments::brokers::{BrokerProcess, free_addresses, temp_dir};
-use crate::experiments::failed;
+use crate::experiments::brokers::{Brokers, free_addresses};
 use quorate_common::error::Failure;
 use std::fs;
 use std::path::Path;
@@ -11,27 +10,28 @@ const SERVERS: usize = 3;
 
 /// Starts three servers, each with a replica of the MQTT streams. They redeliver after 5 s instead of
 /// 30 s, which is before a round counts a message as lost.
-pub(super) fn start_cluster(program: &Path) -> Result<Vec<BrokerProcess>, Failure> {
+pub(super) fn start_cluster(program: &Path) -> Result<Brokers, Failure> {
     let addresses = free_addresses(3 * SERVERS)?;
     let (servers, _) = addresses.as_chunks::<3>();
     let routes: Vec<String> = servers.iter().map(|[.., route]| format!("nats://{route}")).collect();
-    let mut processes = Vec::new();
+    let mut processes = Brokers::new(program)?;
     for (index, [mqtt, native, route]) in servers.iter().enumerate() {
-        let dir = temp_dir()?;
-        let (file, data) = (dir.path().join("nats.conf"), dir.path().join("data"));
-        let config = format!(
-            r#"server_name: "server-{index}"
+        processes.add_peer("nats-server", *mqtt, |dir| {
+            let file = dir.join("nats.conf");
+            let data = dir.join("data");
+            let config = format!(
+                r#"server_name: "server-{index}"
 listen: "{native}"
 jetstream {{ store_dir: {data:?} }}
 cluster {{ name: "bench", listen: "{route}", routes: {routes:?} }}
 mqtt {{ listen: "{mqtt}", stream_replicas: {SERVERS}, max_ack_pending: 1024, ack_wait: "5s" }}
 "#
-        );
-        fs::write(&file, config).map_err(|error| failed("write a configuration file", error))?;
-        let mut command = Command::new(program);
-        command.arg("-c").arg(file);
-        processes.push(BrokerProcess::spawn("nats-server", command, (*mqtt).into(), dir)?);
+            );
+            fs::write(&file, config)?;
+            let mut command = Command::new(program);
+            command.arg("-c").arg(file);
+            Ok(command)
+        })?;
     }
-    processes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
-    Ok(processes)
+    processes.start()
 }

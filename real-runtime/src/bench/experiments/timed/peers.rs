@@ -36,7 +36,7 @@ pub(super) fn add_mosquitto(testbed: &mut Testbed, options: &Options) -> Result<
         && let Some(program) = find_or_skip("mosquitto", "on Debian, run `apt-get install mosquitto`")
     {
         let name = format!("mosquitto {}, no disk", version(Command::new(program).arg("-h"))?);
-        testbed.add_peer(name, vec![BrokerKind::Mosquitto.start()?]);
+        testbed.add_peer(name, BrokerKind::Mosquitto.start()?);
     }
     Ok(())
 }

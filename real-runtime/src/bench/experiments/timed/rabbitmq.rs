@@ -3,7 +3,7 @@
 //! Erlang's port mapper, epmd, would outlive the benchmark. The nodes do without it: each has its own
 //! loopback address, and all use the same distribution port.
 
-use crate::experiments::brokers::{BrokerProcess, free_addresses, temp_dir};
+use crate::experiments::brokers::{Brokers, free_addresses, temp_dir};
 use crate::experiments::failed;
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
@@ -11,7 +11,7 @@ use quorate_common::secret::new_secret;
 use quorate_loadgen::BenchClient;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -36,7 +36,7 @@ struct Cluster<'a> {
 }
 
 /// Starts three nodes, and checks that a durable session gets a replica on each.
-pub(super) async fn start_cluster(program: &Path) -> Result<Vec<BrokerProcess>, Failure> {
+pub(super) async fn start_cluster(program: &Path) -> Result<Brokers, Failure> {
     let free = free_addresses(2)?;
     let cluster = Cluster {
         program,
@@ -44,14 +44,12 @@ pub(super) async fn start_cluster(program: &Path) -> Result<Vec<BrokerProcess>, 
         erlang_flags: format!("{SCHEDULER_FLAGS} -start_epmd false -erl_epmd_port {}", free[0].port()),
         mqtt_port: free[1].port(),
     };
-    let mut nodes = Vec::new();
+    let mut nodes = Brokers::new(program)?;
     for host in HOSTS {
-        let (dir, address) = (temp_dir()?, SocketAddr::from((host, cluster.mqtt_port)));
-        let command = cluster.node(host, dir.path()).map_err(|error| failed("configure RabbitMQ", error))?;
-        nodes.push(BrokerProcess::spawn("rabbitmq-server", command, address.into(), dir)?);
+        nodes.add_peer("rabbitmq-server", (host, cluster.mqtt_port).into(), |dir| cluster.node(host, dir))?;
     }
-    nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
-    let checked = cluster.check_replicas(&nodes[0], temp_dir()?.path()).await;
+    let nodes = nodes.start()?;
+    let checked = cluster.check_replicas(&nodes, temp_dir()?.path()).await;
     checked.map_err(|error| failed("confirm RabbitMQ's three replicas", error))?;
     Ok(nodes)
 }
@@ -126,7 +124,7 @@ impl Cluster<'_> {
     }
 
     /// Nodes that fail to find each other still serve clients, with a single replica.
-    async fn check_replicas(&self, node: &BrokerProcess, dir: &Path) -> io::Result<()> {
+    async fn check_replicas(&self, node: &Brokers, dir: &Path) -> io::Result<()> {
         let connect = |is_clean| BenchClient::connect(node.endpoint(), PROBE_CLIENT.to_owned(), is_clean);
         let mut client = connect(false).await?;
         client.subscribe(PROBE_CLIENT, QoS::AtLeastOnce).await?;

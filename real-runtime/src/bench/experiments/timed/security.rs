@@ -3,7 +3,7 @@
 //! The simulator uses the differences between the nodes. So they alternate in short steps, in which the speed
 //! of the host does not change.
 
-use crate::experiments::brokers::{BrokerKind, BrokerProcess, free_addresses, temp_dir};
+use crate::experiments::brokers::{BrokerKind, Brokers};
 use crate::experiments::failed;
 use broker_core::auth::Password;
 use broker_core::codec::packet::Publish;
@@ -15,8 +15,8 @@ use quorate_loadgen::BenchClient;
 use quorate_loadgen::proc_stats::cpu;
 use quorate_node::auth::Passwords;
 use serde_json::{Map, Value};
+use std::io;
 use std::time::Duration;
-use std::{fs, io};
 use tokio::time::timeout;
 
 /// The number of users. They all connect at once.
@@ -57,21 +57,18 @@ pub(super) async fn measure_round() -> Result<Value, Failure> {
 }
 
 /// Starts a node without TLS, whose users all have `password`. The cache has a separate entry for each.
-fn start_with_users(password: &str) -> Result<BrokerProcess, Failure> {
+fn start_with_users(password: &str) -> Result<Brokers, Failure> {
     let hash =
         Passwords::hash(password.as_bytes(), false).map_err(|error| failed("hash a password", error))?;
-    let dir = temp_dir()?;
-    let file = dir.path().join("passwords");
+    let node = Brokers::quorate(None)?;
+    let file = node.path("passwords");
     let lines: Vec<String> = (0..USERS).map(|user| format!("user-{user}:{hash}\n")).collect();
-    fs::write(&file, lines.concat()).map_err(|error| failed("write the password file", error))?;
-    let options = format!("durability = \"async\"\npassword_file = {file:?}\n");
-    let mut node = BrokerProcess::node("quorate", free_addresses(1)?[0], &options, dir)?;
-    node.wait_until_listening()?;
-    Ok(node)
+    node.write("passwords", &lines.concat())?;
+    node.start_nodes(1, &format!("durability = 'async'\npassword_file = {file:?}"))
 }
 
 /// Connects and disconnects each user once, with a clean session.
-async fn connect_users(node: &BrokerProcess, password: Option<&Password>) -> Result<(), Failure> {
+async fn connect_users(node: &Brokers, password: Option<&Password>) -> Result<(), Failure> {
     let visits = (0..USERS).map(|user| async move {
         let name = format!("user-{user}");
         let mut connect = node.endpoint().connect_packet(name.clone(), true);
@@ -82,7 +79,7 @@ async fn connect_users(node: &BrokerProcess, password: Option<&Password>) -> Res
 }
 
 /// A client of each node publishes to itself with QoS 0, so each message takes one read and one write.
-async fn echo_messages(nodes: [&BrokerProcess; 2]) -> io::Result<()> {
+async fn echo_messages(nodes: [&Brokers; 2]) -> io::Result<()> {
     let mut clients = Vec::new();
     for node in nodes {
         let mut client = BenchClient::connect(node.endpoint(), "echo".to_owned(), true).await?;
@@ -102,6 +99,6 @@ async fn echo_messages(nodes: [&BrokerProcess; 2]) -> io::Result<()> {
     Ok(())
 }
 
-fn cpu_times(nodes: &[BrokerProcess]) -> Result<Vec<Duration>, Failure> {
+fn cpu_times(nodes: &[Brokers]) -> Result<Vec<Duration>, Failure> {
     nodes.iter().map(|node| cpu(node.pid())).collect()
 }

@@ -2,8 +2,8 @@
 //! replicated peers.
 
 use super::{Testbed, durable_pairs, peers, samples};
-use crate::experiments::brokers::quorate;
-use crate::experiments::{Options, cluster};
+use crate::experiments::Options;
+use crate::experiments::brokers::{Brokers, quorate};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
@@ -48,7 +48,7 @@ pub(crate) async fn run(
     let mut testbed = Testbed::new()?;
     for (name, program, settings) in clusters {
         if options.selects(&name) {
-            testbed.add(name, cluster::start_program(program, "quorate", "ownership", 3, &settings)?);
+            testbed.add(name, Brokers::new(program)?.start_nodes(3, &settings)?);
         }
     }
     peers::add_replicated(&mut testbed, options).await?;

@@ -5,7 +5,7 @@ use super::clients::{self, NEVER_S, Session};
 use super::history::{NODES, Overflow, Sample};
 use super::judge::LASTING;
 use super::{CERTIFICATE_DAYS, MONTH_DAYS, YEAR_DAYS, Year};
-use crate::experiments::failed;
+use crate::experiments::{failed, failure, prepared};
 use futures_util::future::try_join_all;
 use quorate_common::error::Failure;
 use quorate_ledger::Exception;
@@ -82,10 +82,10 @@ impl Year {
         has_session().await?;
         sleep(CLOCK_PERSISTENCE).await;
 
-        (0..NODES).for_each(|node| self.nodes.kill(node));
+        self.nodes.cluster.kill_all().map_err(failure)?;
         self.nodes.set_day(self.day() + MONTH_DAYS)?;
-        self.nodes.clocks[wrong_node].set(wrong_day)?;
-        (0..NODES).try_for_each(|node| self.nodes.restart(node))?;
+        self.nodes.set_clock(wrong_node, wrong_day)?;
+        self.nodes.cluster.start_all().map_err(failure)?;
         self.expect_alert("backup_overdue").await;
         self.expect_alert("clock_differs").await;
         for (session, consumer) in sleepers {
@@ -137,34 +137,31 @@ impl Year {
             return Err(Failure::run("the damage raised no alert"));
         }
         self.wait_until_green().await?;
-        self.nodes.kill(FAILING_NODE);
-        self.nodes.restart(FAILING_NODE)?;
+        self.nodes.cluster[FAILING_NODE].start().map_err(failure)?;
         self.wait_for("the restarted node", Sample::is_ready).await
     }
 
     /// A machine dies. Its successor has the same configuration, and an empty disk.
     pub(super) async fn replace_machine(&mut self) -> Result<(), Failure> {
-        self.nodes.kill(FAILING_NODE);
-        self.nodes.erase(FAILING_NODE)?;
+        self.nodes.cluster[FAILING_NODE].wipe().map_err(failure)?;
         self.expect_alert("node_down").await;
         let join = format!("join --replace {} --no-serve --config quorate.toml", FAILING_NODE + 1);
-        self.nodes.run(FAILING_NODE, &join).await?;
+        prepared::run(&self.nodes.cluster[FAILING_NODE], &join).await?;
         self.start_successor(FAILING_NODE).await
     }
 
     /// A member loses its disk, and returns without an operator.
     pub(super) async fn empty_disk(&mut self) -> Result<(), Failure> {
-        self.nodes.kill(EMPTIED_NODE);
-        self.nodes.erase(EMPTIED_NODE)?;
-        self.nodes.enable_rejoin(EMPTIED_NODE)?;
+        self.nodes.cluster[EMPTIED_NODE].wipe().map_err(failure)?;
+        self.nodes.cluster[EMPTIED_NODE].configure("\n[recovery]\nrejoin = true\n").map_err(failure)?;
         self.expect_alert("node_down").await;
         self.start_successor(EMPTIED_NODE).await
     }
 
     async fn start_successor(&mut self, node: usize) -> Result<(), Failure> {
-        self.nodes.restart(node)?;
+        self.nodes.cluster[node].start().map_err(failure)?;
         self.wait_until_green().await?;
         // This holds only when the new machine has a current replica of each shard.
-        self.nodes.run(0, "members safe-to-stop 1 --wait --config quorate.toml").await
+        prepared::run(&self.nodes.cluster[0], "members safe-to-stop 1 --wait --config quorate.toml").await
     }
 }

@@ -15,7 +15,6 @@ mod monitor;
 mod nodes;
 mod table;
 
-use super::brokers::temp_dir;
 use super::failed;
 use super::prepared::new_password;
 use broker_core::auth::Password;
@@ -26,7 +25,6 @@ use nodes::{Nodes, Settings};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::progress::Progress;
-use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 use table::Row;
@@ -104,9 +102,10 @@ impl Year {
         };
         let (password, hash) = new_password()?;
         let nodes = Nodes::start(&settings, &hash).await?;
-        let context = Rc::new(Context::new(nodes.endpoints(), Password::new(password)));
+        let context = Rc::new(Context::new(nodes.cluster.endpoints.clone(), Password::new(password)));
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(monitor::run(context.clone(), nodes.monitoring_token()?));
+        let token = nodes.cluster.read("node-1/monitoring-token")?;
+        tasks.spawn_local(monitor::run(context.clone(), token.trim().to_owned()));
         Ok(Year { tasks, context, nodes, settings, step_days, is_short })
     }
 
@@ -261,22 +260,13 @@ impl Year {
     }
 
     fn failure(&self, findings: &[String]) -> Failure {
-        let logs = match self.save_logs() {
+        let history = self.context.history.borrow();
+        let status = Vec::from_iter(history.samples.iter().map(Sample::to_string)).join("\n");
+        let files = [("clients.log", history.log.clone()), ("status.log", status)];
+        let logs = match self.nodes.cluster.save_logs(files) {
             Ok(dir) => format!("the logs of the nodes and clients are in {}", dir.display()),
             Err(failure) => failure.to_string(),
         };
         Failure::run(format!("the year failed:\n  {}\n{logs}", findings.join("\n  ")))
-    }
-
-    /// Writes all logs to a new directory that outlives this process.
-    fn save_logs(&self) -> Result<PathBuf, Failure> {
-        let (dir, history) = (temp_dir()?.keep(), self.context.history.borrow());
-        let save = |name: &str, text: &str| {
-            std::fs::write(dir.join(name), text).map_err(|error| failed("save a log", error))
-        };
-        (0..NODES).try_for_each(|node| save(&format!("node-{}.log", node + 1), &self.nodes.log(node)?))?;
-        save("clients.log", &history.log)?;
-        save("status.log", &Vec::from_iter(history.samples.iter().map(Sample::to_string)).join("\n"))?;
-        Ok(dir)
     }
 }

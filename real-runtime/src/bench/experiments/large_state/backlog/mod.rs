@@ -6,10 +6,10 @@ mod readings;
 pub(crate) mod recorder;
 
 use super::bystander::Bystander;
-use super::nodes::Nodes;
+use super::nodes::wait_until_serving;
 use super::{latency, mib, seconds};
-use crate::experiments::brokers::{BrokerProcess, largest};
-use crate::experiments::{Options, cluster, failed};
+use crate::experiments::brokers::Brokers;
+use crate::experiments::{Options, cluster, failed, failure};
 use futures_util::future::{Either, select};
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
@@ -76,15 +76,15 @@ async fn measure(
 ) -> Result<([String; COLUMNS.len()], u64), Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
     let limit = memory_max_mib.map_or(String::new(), |mib| format!("[protection]\nmemory_max_mib = {mib}\n"));
-    let mut nodes = Nodes::with_options(count, options.settle, &limit).await?;
-    let endpoints: Vec<Endpoint> = nodes.brokers.iter().map(|node| node.endpoint().clone()).collect();
+    let mut nodes = cluster::start_settled(count, options.settle, &limit).await?;
+    let endpoints: Vec<Endpoint> = nodes.endpoints.clone();
     let (last, served) = (&endpoints[count - 1], Cell::new(0));
     readings::subscribe(last).await.map_err(context("create the subscriber's session"))?;
 
-    let empty = largest(&nodes.brokers, resident)?;
+    let empty = nodes.largest(resident)?;
     let filling = with_bystander(&endpoints, &served, readings::publish(&endpoints, load));
     let (fill, fill_latency) = filling.await.map_err(context("fill the queue"))?;
-    let (full, fill_peak) = (largest(&nodes.brokers, resident)?, largest(&nodes.brokers, peak)?);
+    let (full, fill_peak) = (nodes.largest(resident)?, nodes.largest(peak)?);
     let disk = nodes.disk()?;
     eprintln!(
         "filled in {}: {} of memory (peak {}), {} of disk",
@@ -95,15 +95,15 @@ async fn measure(
     );
 
     let restart = restart(&mut nodes).await?;
-    cluster::wait_until_ready(&nodes.brokers).await?;
-    let restarted = largest(&nodes.brokers, resident)?;
-    let restart_peak = mib(largest(&nodes.brokers, peak)?);
+    cluster::wait_until_ready(&nodes).await?;
+    let restarted = nodes.largest(resident)?;
+    let restart_peak = mib(nodes.largest(peak)?);
     eprintln!("restarted in {}: {} of memory (peak {restart_peak})", seconds(restart), mib(restarted));
 
     let draining = with_bystander(&endpoints, &served, readings::drain(last, load));
     let (drain, drain_latency) = draining.await.map_err(context("drain the queue"))?;
     eprintln!("{} new devices were served meanwhile, and none was refused", served.get());
-    let peak = largest(&nodes.brokers, peak)?.max(fill_peak);
+    let peak = nodes.largest(peak)?.max(fill_peak);
     let cells = [
         seconds(fill),
         latency(fill_latency),
@@ -139,13 +139,13 @@ async fn with_bystander(
 }
 
 /// Kills and restarts all nodes, and returns the time until the first PUBACK.
-async fn restart(nodes: &mut Nodes) -> Result<Duration, Failure> {
-    nodes.brokers.iter_mut().for_each(BrokerProcess::kill);
+async fn restart(nodes: &mut Brokers) -> Result<Duration, Failure> {
+    nodes.kill_all().map_err(failure)?;
     let started = Instant::now();
-    nodes.brokers.iter_mut().try_for_each(BrokerProcess::restart)?;
+    nodes.start_all().map_err(failure)?;
     let serving = async {
-        while nodes.wait_until_serving().await.is_err() {
-            nodes.brokers.iter_mut().try_for_each(BrokerProcess::check_running)?;
+        while wait_until_serving(nodes).await.is_err() {
+            nodes.check_running().map_err(failure)?;
             sleep(RETRY_DELAY).await;
         }
         Ok(started.elapsed())

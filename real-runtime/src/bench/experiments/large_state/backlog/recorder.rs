@@ -3,19 +3,17 @@
 //! Both have a session with the same readings, and they take turns at going first.
 
 use super::readings::{self, Load, unless_stalled};
-use crate::experiments::brokers::{BrokerProcess, quorate, temp_dir};
+use crate::experiments::brokers::{Brokers, succeed};
+use crate::experiments::cluster::start_settled;
 use crate::experiments::large_state::mib;
-use crate::experiments::large_state::nodes::Nodes;
-use crate::experiments::{Options, failed};
+use crate::experiments::{Options, failed, failure};
 use quorate_common::error::Failure;
-use quorate_loadgen::Endpoint;
 use quorate_loadgen::meter::Meter;
 use quorate_loadgen::proc_stats::{host_description, peak};
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_recorder::last_message_id;
 use std::io;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
@@ -58,7 +56,7 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
             let mut rounds = Vec::new();
             for index in 0..options.rounds {
                 let limits = format!("[limits]\ninflight_max = {window}\n");
-                let nodes = Nodes::with_options(count, options.settle, &limits).await?;
+                let nodes = start_settled(count, options.settle, &limits).await?;
                 let round =
                     measure(&nodes, Load { messages, payload_bytes }, index.is_multiple_of(2)).await?;
                 eprint!("{}", line(&round));
@@ -71,22 +69,17 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
     Ok(out)
 }
 
-async fn measure(nodes: &Nodes, load: Load, is_recorder_first: bool) -> Result<Round, Failure> {
+async fn measure(nodes: &Brokers, load: Load, is_recorder_first: bool) -> Result<Round, Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
-    let endpoints: Vec<Endpoint> = nodes.brokers.iter().map(|node| node.endpoint().clone()).collect();
-    let (endpoint, dir, program) = (nodes.first(), temp_dir()?, quorate()?);
-    let database = dir.path().join("readings.db");
-    let command = || {
-        let mut command = Command::new(&program);
-        command.args(["recorder", "--broker", &endpoint.address().to_string(), "lab/#"]).arg(&database);
-        command
-    };
-    let setup = command().arg("--setup-only").output().map_err(context("start the recorder"))?;
-    if !setup.status.success() {
-        return Err(failed("set up the recorder", String::from_utf8_lossy(&setup.stderr)));
-    }
+    let endpoint = nodes.endpoint();
+    let mut recorder = Brokers::quorate(None)?;
+    let database = recorder.path("readings.db");
+    let arguments = format!("recorder --broker {} lab/# readings.db", endpoint.address());
+    succeed(recorder.subcommand(&arguments).arg("--setup-only"))?;
+    let command = recorder.subcommand(&arguments);
+    recorder.add_program("recorder", |_| Ok(command)).map_err(failure)?;
     readings::subscribe(endpoint).await.map_err(context("create the subscriber's session"))?;
-    readings::publish(&endpoints, load).await.map_err(context("fill the queues"))?;
+    readings::publish(&nodes.endpoints, load).await.map_err(context("fill the queues"))?;
 
     let discard = async || {
         let started = Instant::now();
@@ -94,7 +87,7 @@ async fn measure(nodes: &Nodes, load: Load, is_recorder_first: bool) -> Result<R
     };
     let discarding = if is_recorder_first { None } else { Some(discard().await?) };
     let started = Instant::now();
-    let recorder = BrokerProcess::spawn("recorder", command(), endpoint.clone(), dir)?;
+    recorder.start_all().map_err(failure)?;
     let processes = [recorder.pid()];
     let meter = Meter::start(&processes)?;
     await_rows(&database, load.messages.into()).await.map_err(context("record the queue"))?;

@@ -3,9 +3,9 @@
 pub(crate) mod devices;
 
 use super::fill::Publisher;
-use super::nodes::Nodes;
 use super::{mib, seconds};
-use crate::experiments::brokers::{BrokerProcess, largest};
+use crate::experiments::brokers::Brokers;
+use crate::experiments::cluster::start_settled;
 use crate::experiments::{Options, failed};
 use broker_core::codec::QoS;
 use devices::{Assignment, PHASE_TIMEOUT, Report};
@@ -57,13 +57,13 @@ async fn measure(
     last_level: &str,
 ) -> Result<[String; COLUMNS.len()], Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
-    let nodes = Nodes::with_defaults(NODES, options.settle).await?;
-    let processes: Vec<u32> = nodes.brokers.iter().map(BrokerProcess::pid).collect();
-    let empty = largest(&nodes.brokers, resident)?;
+    let nodes = start_settled(NODES, options.settle, "").await?;
+    let processes = nodes.pids();
+    let empty = nodes.largest(resident)?;
     let mut workers = Vec::new();
-    for (first, node) in (0..).zip(&nodes.brokers) {
+    for (first, endpoint) in (0..).zip(&nodes.endpoints) {
         let assignment = Assignment {
-            address: node.endpoint().address(),
+            address: endpoint.address(),
             devices: (first..devices).step_by(NODES).collect(),
             last_level: last_level.to_owned(),
         };
@@ -79,7 +79,7 @@ async fn measure(
     // A node may still be attaching a session to its shards after CONNACK.
     wait_until_idle(&processes).await?;
     let cpu_us = meter.cpu_us_per_message(devices.into())?;
-    let (memory, peak) = (largest(&nodes.brokers, resident)?, largest(&nodes.brokers, peak)?);
+    let (memory, peak) = (nodes.largest(resident)?, nodes.largest(peak)?);
 
     publish_commands(&nodes, devices).await.map_err(context("publish to the devices"))?;
     let report = finish_phase(&mut workers).map_err(context("deliver a message to every device"))?;
@@ -94,9 +94,9 @@ async fn measure(
     ])
 }
 
-async fn publish_commands(nodes: &Nodes, devices: u32) -> io::Result<()> {
+async fn publish_commands(nodes: &Brokers, devices: u32) -> io::Result<()> {
     let commands = (0..devices).map(|device| (format!("dev/{device}/command"), COMMAND_BYTES));
-    let mut publisher = Publisher::connect(nodes.first()).await?;
+    let mut publisher = Publisher::connect(nodes.endpoint()).await?;
     timeout(PHASE_TIMEOUT, publisher.publish(QoS::AtLeastOnce, false, commands)).await?
 }
 

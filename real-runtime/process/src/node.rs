@@ -1,0 +1,167 @@
+//! One node of a [`Cluster`](crate::Cluster), across its restarts.
+
+use crate::output::log_to;
+use crate::process::{Process, failed};
+use crate::status_line::StatusLine;
+use crate::wall_clock::WallClock;
+use rustix::process::Signal;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
+
+pub(crate) const CONFIG_FILE: &str = "quorate.toml";
+pub(crate) const DATA_DIR: &str = "data";
+/// The output of all of a node's processes.
+pub(crate) const LOG_FILE: &str = "output.log";
+const LOG_BYTES_MAX: u64 = 1 << 30;
+
+/// A broker with its own directory, whether or not its process is running. Dropping it kills the process.
+#[derive(Debug)]
+pub struct Node {
+    /// The name in error messages.
+    pub name: String,
+    /// The command of the next start.
+    pub command: Command,
+    dir: PathBuf,
+    clock: Option<WallClock>,
+    process: Option<Process>,
+    stage: Stage,
+    /// The offset in the log file at which the output of the latest process begins.
+    log_offset: u64,
+}
+
+/// The progress that a Quorate node has reported since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// The node was killed, or does not listen yet.
+    Down,
+    /// The node listens for clients.
+    Listening,
+    /// The member knows a leader for every shard.
+    Ready,
+}
+
+impl Node {
+    pub(crate) fn new(name: String, command: Command, dir: PathBuf) -> Self {
+        Node { name, command, dir, clock: None, process: None, stage: Stage::Down, log_offset: 0 }
+    }
+
+    /// The directory with the node's configuration, data directory and log.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The data directory.
+    pub fn data_dir(&self) -> PathBuf {
+        self.dir.join(DATA_DIR)
+    }
+
+    /// Appends TOML to the configuration.
+    pub fn configure(&self, text: &str) -> io::Result<()> {
+        let written = self.append_to(CONFIG_FILE).and_then(|mut file| file.write_all(text.as_bytes()));
+        written.map_err(|error| self.failed("configure", error))
+    }
+
+    /// Gives the node's later processes and subcommands a wall clock of their own.
+    pub fn add_clock(&mut self) -> io::Result<WallClock> {
+        let clock = WallClock::new(self.dir.join("clock"))?;
+        clock.attach(&mut self.command);
+        Ok(self.clock.insert(clock).clone())
+    }
+
+    /// A subcommand on the node's machine. The `arguments` are separated by spaces.
+    pub fn subcommand(&self, arguments: &str) -> Command {
+        let mut command = Command::new(self.command.get_program());
+        command.args(arguments.split_whitespace()).current_dir(&self.dir);
+        self.clock.iter().for_each(|clock| clock.attach(&mut command));
+        command
+    }
+
+    /// Starts a process on the existing data, in place of any previous process.
+    pub fn start(&mut self) -> io::Result<()> {
+        self.kill()?;
+        let log = self.append_to(LOG_FILE).map_err(|error| self.failed("open the log of", error))?;
+        self.log_offset = log.metadata()?.len();
+        log_to(&mut self.command, log)?;
+        let action = format!("run {}", self.command.get_program().display());
+        self.process = Some(Process::spawn(&mut self.command).map_err(|error| failed(&action, error))?);
+        Ok(())
+    }
+
+    /// Kills the process, if there is one, and waits until it has exited.
+    pub fn kill(&mut self) -> io::Result<()> {
+        let Some(mut process) = self.process.take() else { return Ok(()) };
+        self.stage = Stage::Down;
+        process.kill().map_err(|error| self.failed("kill", error))?;
+        if self.clock.is_some() {
+            WallClock::clean_up_after(process.pid());
+        }
+        Ok(())
+    }
+
+    /// Kills the process, and deletes the data directory if it exists.
+    pub fn wipe(&mut self) -> io::Result<()> {
+        self.kill()?;
+        match fs::remove_dir_all(self.data_dir()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result.map_err(|error| self.failed("erase the disk of", error)),
+        }
+    }
+
+    /// Sends `signal` to the process, if there is one. SIGSTOP freezes the node, and SIGCONT resumes it.
+    pub fn signal(&self, signal: Signal) -> io::Result<()> {
+        let sent = self.process.iter().try_for_each(|process| process.signal(signal));
+        sent.map_err(|error| self.failed("send a signal to", error))
+    }
+
+    /// The process ID, from a start until the next kill.
+    pub fn pid(&self) -> Option<u32> {
+        self.process.as_ref().map(Process::pid)
+    }
+
+    /// The status of a process that has exited without [`Node::kill`].
+    pub fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.process.as_mut().map_or(Ok(None), Process::try_wait)
+    }
+
+    /// Reads the node's progress from its output.
+    pub fn stage(&mut self) -> io::Result<Stage> {
+        if self.process.is_some() && self.stage < Stage::Ready {
+            let stage_of = |line: &str| match StatusLine::parse(line) {
+                StatusLine::Listening { kind: "mqtt" | "mqtts", .. } => Stage::Listening,
+                StatusLine::ClusterReady => Stage::Ready,
+                StatusLine::Listening { .. } | StatusLine::Other => Stage::Down,
+            };
+            self.stage = self.log()?.lines().map(stage_of).fold(Stage::Down, Stage::max);
+        }
+        Ok(self.stage)
+    }
+
+    /// Standard output and standard error since the latest start.
+    pub fn log(&self) -> io::Result<String> {
+        let mut bytes = Vec::new();
+        let read = File::open(self.dir.join(LOG_FILE)).and_then(|mut file| {
+            file.seek(SeekFrom::Start(self.log_offset))?;
+            file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)
+        });
+        read.map_err(|error| self.failed("read the log of", error))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    fn append_to(&self, file: &str) -> io::Result<File> {
+        File::options().create(true).append(true).open(self.dir.join(file))
+    }
+
+    fn failed(&self, action: &str, error: io::Error) -> io::Error {
+        failed(&format!("{action} {}", self.name), error)
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        if let Err(error) = self.kill() {
+            eprintln!("{error}");
+        }
+    }
+}
