@@ -1,17 +1,17 @@
 //! A publisher and a subscriber of numbered messages, whose losses the outcome ledger decides. Both clients
 //! have persistent sessions, and resume them as MQTT specifies. \[MQTT-4.4\]
 
-use crate::{Client, ConnectExt as _, ack};
+use crate::{Client, ConnectExt as _};
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, Version};
-use broker_core::ids::PacketId;
 use quorate_ledger::{Arrival, Sequence};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use quorate_node::mqtt_client::{self, Subscriber, acknowledgement};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 
 /// The maximum number of messages that a publisher has in flight.
-const WINDOW: usize = 16;
+const WINDOW: u16 = 16;
 
 /// The number of packet identifiers that a publisher cycles through. It is small, so that an identifier that
 /// the broker has failed to release is soon reused.
@@ -28,21 +28,8 @@ pub struct Publisher {
     qos: QoS,
     has_session: bool,
     has_ended: bool,
-    next_number: u64,
-    next_id: u16,
-    /// The unacknowledged messages, in the order of sending.
-    in_flight: VecDeque<InFlight>,
+    session: mqtt_client::Publisher,
     acknowledged: BTreeSet<u64>,
-}
-
-/// A message in flight.
-#[derive(Clone, Copy, Debug)]
-struct InFlight {
-    id: PacketId,
-    /// `None` for the last message.
-    number: Option<u64>,
-    /// For QoS 2: PUBREC has arrived, and PUBCOMP is outstanding.
-    received: bool,
 }
 
 impl Publisher {
@@ -54,9 +41,7 @@ impl Publisher {
             qos,
             has_session: false,
             has_ended: false,
-            next_number: 0,
-            next_id: 1,
-            in_flight: VecDeque::new(),
+            session: mqtt_client::Publisher::with_identifiers(IDENTIFIERS),
             acknowledged: BTreeSet::new(),
         }
     }
@@ -75,20 +60,25 @@ impl Publisher {
     ) -> io::Result<()> {
         let mut client = resume(address, self.version, self.topic, self.has_session)?;
         self.has_session = true;
-        let resent: Vec<Packet> = self.in_flight.iter().map(|message| self.packet(*message, true)).collect();
-        client.try_send(&resent)?;
+        let mut packets = Vec::from_iter(self.session.resend(true));
         loop {
-            let mut new = Vec::new();
-            while self.in_flight.len() < WINDOW && !self.has_ended {
+            while self.session.has_room(WINDOW) && !self.has_ended {
                 self.has_ended = !continues();
-                new.push(self.publish_next());
+                let payload = if self.has_ended { END.to_owned() } else { self.sent().to_string() };
+                packets.push(
+                    self.session.publish(Publish { qos: self.qos, ..Publish::new(self.topic, payload) }),
+                );
             }
-            client.try_send(&new)?;
-            if self.in_flight.is_empty() {
+            client.try_send(&std::mem::take(&mut packets))?;
+            if self.session.is_idle() {
                 return Ok(());
             }
-            if let Some(release) = self.on_acknowledgement(&client.try_receive()?, &mut acknowledged)? {
-                client.try_send(&[release])?;
+            match self.session.acknowledge(&client.try_receive()?)? {
+                (_, Some(release)) => packets.push(release),
+                (number, None) => {
+                    self.acknowledged.extend((number < self.sent()).then_some(number));
+                    acknowledged();
+                }
             }
         }
     }
@@ -110,7 +100,7 @@ impl Publisher {
 
     /// The number of messages sent, acknowledged or not.
     pub fn sent(&self) -> u64 {
-        self.next_number
+        self.session.published() - u64::from(self.has_ended)
     }
 
     /// Asserts that all messages are acknowledged, and that `subscriber` has no [`violations`].
@@ -129,69 +119,6 @@ impl Publisher {
             "some messages are still unacknowledged at the end"
         );
     }
-
-    fn publish_next(&mut self) -> Packet {
-        let is_free = |id: &u16| self.in_flight.iter().all(|message| message.id.get() != *id);
-        let candidates = (self.next_id..=IDENTIFIERS).chain(1..self.next_id);
-        let id =
-            candidates.into_iter().find(is_free).expect("there are more identifiers than messages in flight");
-        self.next_id = id % IDENTIFIERS + 1;
-        let number = (!self.has_ended).then_some(self.next_number);
-        self.next_number += u64::from(number.is_some());
-        let message =
-            InFlight { id: PacketId::new(id).expect("the identifier is not 0"), number, received: false };
-        self.in_flight.push_back(message);
-        self.packet(message, false)
-    }
-
-    fn packet(&self, message: InFlight, dup: bool) -> Packet {
-        if message.received {
-            return Packet::PubRel(ack(message.id));
-        }
-        let payload = message.number.map_or_else(|| END.to_owned(), |number| number.to_string());
-        Packet::Publish(Publish {
-            dup,
-            qos: self.qos,
-            id: Some(message.id),
-            ..Publish::new(self.topic, payload)
-        })
-    }
-
-    /// Handles an acknowledgement. Returns the PUBREL that a PUBREC requires.
-    fn on_acknowledgement(
-        &mut self,
-        packet: &Packet,
-        acknowledged: &mut impl FnMut(),
-    ) -> io::Result<Option<Packet>> {
-        let unexpected = || io::Error::other(format!("{} did not expect {packet:?}", self.topic));
-        let (Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack)) = packet else {
-            return Err(unexpected());
-        };
-        let index = self.in_flight.iter().position(|message| message.id == ack.id).ok_or_else(unexpected)?;
-        match (packet, self.qos, self.in_flight[index].received) {
-            (Packet::PubRec(ack), QoS::ExactlyOnce, _) if !ack.reason.is_error() => {
-                self.in_flight[index].received = true;
-                Ok(Some(self.packet(self.in_flight[index], false)))
-            }
-            (Packet::PubAck(ack), QoS::AtLeastOnce, _) if !ack.reason.is_error() => {
-                self.complete(index, acknowledged);
-                Ok(None)
-            }
-            // Packet Identifier Not Found also completes the exchange: an earlier PUBREL arrived, and its
-            // PUBCOMP was lost.
-            (Packet::PubComp(_), QoS::ExactlyOnce, true) => {
-                self.complete(index, acknowledged);
-                Ok(None)
-            }
-            _ => Err(unexpected()),
-        }
-    }
-
-    fn complete(&mut self, index: usize, acknowledged: &mut impl FnMut()) {
-        let message = self.in_flight.remove(index).expect("the message is in flight");
-        self.acknowledged.extend(message.number);
-        acknowledged();
-    }
 }
 
 /// A subscriber to some topics with QoS 2, with a session that persists.
@@ -199,9 +126,7 @@ impl Publisher {
 pub struct NumberedSubscriber {
     version: Version,
     client_id: &'static str,
-
-    /// The identifiers of received QoS 2 messages that await PUBREL. \[MQTT-4.3.3-2\]
-    unreleased: BTreeSet<PacketId>,
+    session: Subscriber,
     received: BTreeMap<String, Vec<u64>>,
     ended: BTreeSet<String>,
 }
@@ -216,8 +141,13 @@ impl NumberedSubscriber {
     ) -> Self {
         let connect = Connect::new(version, client_id).durable();
         Client::when_available(address, &connect).accepted().subscribe_at(QoS::ExactlyOnce, filters);
-        let (unreleased, received, ended) = Default::default();
-        NumberedSubscriber { version, client_id, unreleased, received, ended }
+        NumberedSubscriber {
+            version,
+            client_id,
+            session: Subscriber::default(),
+            received: BTreeMap::new(),
+            ended: BTreeSet::new(),
+        }
     }
 
     /// Resumes the session at `address`, and receives until `publishers` publishers have sent their last
@@ -234,20 +164,16 @@ impl NumberedSubscriber {
     ) -> io::Result<()> {
         let mut client = resume(address, self.version, self.client_id, true)?;
         while self.ended.len() < publishers {
-            match client.try_receive()? {
-                Packet::Publish(publish) => {
-                    received();
-                    self.record(&publish)?;
-                    client.try_acknowledge(&publish)?;
-                }
-                Packet::PubRel(release) => {
-                    self.unreleased.remove(&release.id);
-                    client.try_send(&[Packet::PubComp(ack(release.id))])?;
-                }
-                other => {
-                    return Err(io::Error::other(format!("{} did not expect {other:?}", self.client_id)));
-                }
+            let packet = client.try_receive()?;
+            match packet {
+                Packet::Publish(_) => received(),
+                Packet::PubRel(_) => {}
+                _ => return Err(io::Error::other(format!("{} did not expect {packet:?}", self.client_id))),
             }
+            if let Some(publish) = self.session.receive(&packet) {
+                self.record(publish)?;
+            }
+            client.try_send(acknowledgement(&packet).as_slice())?;
         }
         Ok(())
     }
@@ -258,17 +184,13 @@ impl NumberedSubscriber {
     }
 
     fn record(&mut self, publish: &Publish) -> io::Result<()> {
-        let is_duplicate =
-            publish.qos == QoS::ExactlyOnce && publish.id.is_some_and(|id| !self.unreleased.insert(id));
-        if !is_duplicate {
-            let text = String::from_utf8_lossy(&publish.payload);
-            if text == END {
-                self.ended.insert(publish.topic.to_string());
-            } else {
-                let number =
-                    text.parse().map_err(|_| io::Error::other(format!("no publisher sent {publish:?}")))?;
-                self.received.entry(publish.topic.to_string()).or_default().push(number);
-            }
+        let text = String::from_utf8_lossy(&publish.payload);
+        if text == END {
+            self.ended.insert(publish.topic.to_string());
+        } else {
+            let number =
+                text.parse().map_err(|_| io::Error::other(format!("no publisher sent {publish:?}")))?;
+            self.received.entry(publish.topic.to_string()).or_default().push(number);
         }
         Ok(())
     }

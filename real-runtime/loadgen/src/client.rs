@@ -1,11 +1,11 @@
-//! The load generator's requests on an [`MqttClient`]: connecting, subscribing, and receiving in batches.
+//! The load generator's requests on an [`MqttClient`]: connecting, subscribing, publishing and receiving.
 
 use super::endpoint::Endpoint;
-use broker_core::codec::packet::{Connect, SubscriptionOptions};
+use broker_core::codec::packet::{Connect, Publish, SubscriptionOptions};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version, encode};
 use bytes::BytesMut;
 use bytestring::ByteString;
-use quorate_node::mqtt_client::{self, MqttClient};
+use quorate_node::mqtt_client::{self, MqttClient, Publisher, acknowledgement};
 use quorate_node::transport::SecureStream;
 use std::fmt;
 use std::io;
@@ -96,6 +96,75 @@ impl BenchClient {
         }
     }
 
+    /// Publishes `message` with QoS 1, and waits for PUBACK without a timeout.
+    pub async fn publish(&mut self, message: Publish) -> io::Result<()> {
+        self.publish_all([Publish { qos: QoS::AtLeastOnce, ..message }], 1, Duration::MAX, drop).await
+    }
+
+    /// Publishes `messages`, with at most `window` in flight, and passes the index of each acknowledged one to
+    /// `on_acknowledged`.
+    ///
+    /// # Errors
+    /// If the broker sends anything but acknowledgements in order, or is silent for `stall_timeout`.
+    pub async fn publish_all(
+        &mut self,
+        messages: impl IntoIterator<Item = Publish>,
+        window: u16,
+        stall_timeout: Duration,
+        mut on_acknowledged: impl FnMut(usize),
+    ) -> io::Result<()> {
+        let mut messages = messages.into_iter().fuse();
+        let mut publisher = Publisher::default();
+        let mut packets = Vec::new();
+        loop {
+            while publisher.has_room(window)
+                && let Some(message) = messages.next()
+            {
+                self.queue(&publisher.publish(message));
+            }
+            within(stall_timeout, self.send()).await?;
+            if publisher.is_idle() {
+                return Ok(());
+            }
+            within(stall_timeout, self.receive(&mut packets)).await?;
+            for packet in packets.drain(..) {
+                match publisher.acknowledge(&packet)? {
+                    (_, Some(release)) => self.queue(&release),
+                    (index, None) => on_acknowledged(index as usize),
+                }
+            }
+        }
+    }
+
+    /// Reads once, passes each message to `on_message`, and acknowledges it.
+    ///
+    /// # Errors
+    /// If the connection is lost, `on_message` fails, or a packet is not a QoS 1 message.
+    pub async fn receive_messages(
+        &mut self,
+        mut on_message: impl FnMut(&Publish) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut packets = Vec::new();
+        self.receive(&mut packets).await?;
+        for packet in &packets {
+            match packet {
+                Packet::Publish(message) if message.qos == QoS::AtLeastOnce => on_message(message)?,
+                _ => {
+                    return Err(io::Error::other(format!(
+                        "expected a QoS 1 message, but received {packet:?}"
+                    )));
+                }
+            }
+            self.acknowledge(packet);
+        }
+        self.send().await
+    }
+
+    /// Queues a subscriber's answer to `packet`, if it needs one.
+    pub fn acknowledge(&mut self, packet: &Packet) {
+        acknowledgement(packet).iter().for_each(|answer| self.queue(answer));
+    }
+
     /// Encodes a packet into the buffer that [`BenchClient::send`] writes.
     pub fn queue(&mut self, packet: &Packet) {
         self.connection.queue(packet);
@@ -153,6 +222,13 @@ impl BenchClient {
         self.read_ahead = packets.split_off(1);
         Ok(packets.remove(0))
     }
+}
+
+/// Fails if `step` takes longer than `limit`.
+pub async fn within<T>(limit: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(limit, step)
+        .await
+        .map_err(|_| io::Error::other(format!("no progress for {} s", limit.as_secs())))?
 }
 
 /// A SUBSCRIBE for `filters` with packet identifier 1.

@@ -7,10 +7,10 @@ mod dialer;
 
 pub use dialer::{Dialer, read_password, tls_config};
 
-use broker_core::codec::packet::{Ack, Connect, SubscriptionOptions};
-use broker_core::codec::{Packet, QoS, ReasonCode, Version};
+use broker_core::codec::packet::{Connect, SubscriptionOptions};
+use broker_core::codec::{Packet, ReasonCode, Version};
 use quorate_common::address::Address;
-use quorate_node::mqtt_client::{MqttClient, subscribe_packet};
+use quorate_node::mqtt_client::{MqttClient, acknowledgement, subscribe_packet};
 use quorate_node::transport::Stream;
 use quorate_node::transport::tls::trust;
 use std::{fmt, io};
@@ -108,19 +108,12 @@ impl Connection {
             self.client.flush().await?;
             self.client.read().await?;
         };
-        let ack = |id| Ack::new(id, ReasonCode::Success);
         match &packet {
-            Packet::Publish(message) => match (message.qos, message.id) {
-                _ if message.topic.is_empty() => {
-                    return Err(Error::Malformed("a topic alias, which this client did not allow".into()));
-                }
-                (QoS::AtLeastOnce, Some(id)) => self.queue(&Packet::PubAck(ack(id))),
-                (_, Some(id)) => self.queue(&Packet::PubRec(ack(id))),
-                (_, None) => {}
-            },
-            Packet::PubRel(release) => self.queue(&Packet::PubComp(ack(release.id))),
+            Packet::Publish(message) if message.topic.is_empty() => {
+                return Err(Error::Malformed("a topic alias, which this client did not allow".into()));
+            }
             Packet::Disconnect(notice) => return Err(Error::Disconnected(notice.reason)),
-            _ => {}
+            _ => acknowledgement(&packet).iter().for_each(|answer| self.queue(answer)),
         }
         Ok(packet)
     }

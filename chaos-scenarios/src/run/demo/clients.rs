@@ -9,8 +9,8 @@ use super::ledger::{Ledger, SENSORS};
 use crate::run::connection::{Connection, Dialer};
 use broker_core::codec::packet::{Connect, Publish, SubscriptionOptions};
 use broker_core::codec::{Packet, QoS, Version};
-use broker_core::ids::PacketId;
 use quorate_common::address::Address;
+use quorate_node::mqtt_client::Publisher;
 use serde::Serialize;
 use std::cell::RefCell;
 use std::io;
@@ -23,7 +23,7 @@ use tokio::time::{sleep, timeout};
 pub(super) const LOGGER: usize = SENSORS.len();
 const LOGGER_HOME: usize = 1;
 /// The most readings that a sensor has in flight.
-const IN_FLIGHT_MAX: u64 = 16;
+const IN_FLIGHT_MAX: u16 = 16;
 /// A client gives up on a node that has sent nothing for this long.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a packet, before a client looks for new readings and controls.
@@ -91,12 +91,13 @@ fn home_of(client: usize) -> usize {
 
 /// Runs the client with this index until its task is aborted. `addresses` are those of the nodes.
 pub(super) async fn run(lab: Rc<RefCell<Lab>>, client: usize, addresses: [SocketAddr; NODES]) {
+    let mut publisher = Publisher::default();
     loop {
         while lab.borrow().is_off(client) {
             sleep(POLL_INTERVAL).await;
         }
         let node = lab.borrow().clients[client].node;
-        let result = use_node(&lab, client, addresses[node]).await;
+        let result = use_node(&lab, client, addresses[node], &mut publisher).await;
         lab.borrow_mut().clients[client].is_connected = false;
         let next = match result {
             Ok(()) if lab.borrow().is_off(client) => node,
@@ -112,13 +113,18 @@ pub(super) async fn run(lab: Rc<RefCell<Lab>>, client: usize, addresses: [Socket
 }
 
 /// Uses one connection until it fails, the client is switched off, or the client returns to its home node.
-async fn use_node(lab: &RefCell<Lab>, client: usize, address: SocketAddr) -> io::Result<()> {
+async fn use_node(
+    lab: &RefCell<Lab>,
+    client: usize,
+    address: SocketAddr,
+    publisher: &mut Publisher,
+) -> io::Result<()> {
     let Placement { name, node, .. } = lab.borrow().clients[client];
     let connect = Connect { clean_start: client != LOGGER, ..Connect::new(Version::V3, name) };
     let (dialer, address) = (Dialer::default(), Address::Number(address));
     let opened = timeout(RESPONSE_TIMEOUT, Connection::open(&dialer, &address, connect)).await?;
     let (connection, now) = (opened.map_err(io::Error::other)?, Instant::now());
-    let mut session = Session { client, connection, in_flight: 0, pinged_at: now, received_at: now };
+    let mut session = Session { client, connection, publisher, pinged_at: now, received_at: now };
     let mut return_at = Instant::now() + RETURN_DELAY;
     loop {
         let received = timeout(POLL_INTERVAL, session.connection.receive()).await;
@@ -133,7 +139,7 @@ async fn use_node(lab: &RefCell<Lab>, client: usize, address: SocketAddr) -> io:
             return_at = Instant::now() + RETURN_DELAY;
         }
         if lab.is_off(client) || Instant::now() >= return_at {
-            if session.in_flight == 0 {
+            if session.publisher.is_idle() {
                 lab.clients[client].is_connected = false;
                 break;
             }
@@ -147,16 +153,15 @@ async fn use_node(lab: &RefCell<Lab>, client: usize, address: SocketAddr) -> io:
 }
 
 /// The protocol state of a client on one connection.
-struct Session {
+struct Session<'a> {
     client: usize,
     connection: Connection,
-    /// The number of readings that were sent on this connection and are not yet acknowledged.
-    in_flight: u64,
+    publisher: &'a mut Publisher,
     pinged_at: Instant,
     received_at: Instant,
 }
 
-impl Session {
+impl Session<'_> {
     fn on_packet(&mut self, packet: &Packet, lab: &mut Lab) -> io::Result<()> {
         let client = self.client;
         self.received_at = Instant::now();
@@ -168,17 +173,17 @@ impl Session {
                         SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
                     self.connection.queue_subscribe(&["lab/#"], options);
                 }
-                _ => lab.clients[client].is_connected = true,
+                _ => {
+                    lab.clients[client].is_connected = true;
+                    self.publisher.resend(false).for_each(|packet| self.connection.queue(&packet));
+                }
             },
             Packet::SubAck(ack) if !ack.reasons.iter().any(|reason| reason.is_error()) => {
                 lab.clients[client].is_connected = true;
                 lab.ledger.disturb(Instant::now());
             }
-            // Acknowledgements arrive in the order of their publishes. [MQTT-4.6.0-2]
-            Packet::PubAck(ack)
-                if self.in_flight > 0 && ack.id == packet_id(lab.ledger.unacknowledged(client).start) =>
-            {
-                self.in_flight -= 1;
+            Packet::PubAck(_) => {
+                self.publisher.acknowledge(packet)?;
                 lab.ledger.acknowledge(client);
             }
             Packet::Publish(publish) => lab.log(publish),
@@ -195,21 +200,16 @@ impl Session {
             if !lab.has_probe_arrived[self.client] {
                 self.connection.queue(&Packet::Publish(publish(String::new())));
             }
-            let pending = lab.ledger.unacknowledged(self.client);
-            for number in pending.start + self.in_flight..pending.end.min(pending.start + IN_FLIGHT_MAX) {
-                let (qos, id) = (QoS::AtLeastOnce, Some(packet_id(number)));
-                self.connection.queue(&Packet::Publish(Publish { qos, id, ..publish(number.to_string()) }));
-                self.in_flight += 1;
+            let taken = lab.ledger.unacknowledged(self.client).end;
+            while self.publisher.published() < taken && self.publisher.has_room(IN_FLIGHT_MAX) {
+                let reading = publish(self.publisher.published().to_string());
+                self.connection.queue(&self.publisher.publish(Publish { qos: QoS::AtLeastOnce, ..reading }));
             }
         }
         // A PINGRESP would hide that the node acknowledges no readings.
-        if self.in_flight == 0 && self.pinged_at.max(self.received_at).elapsed() >= PING_INTERVAL {
+        if self.publisher.is_idle() && self.pinged_at.max(self.received_at).elapsed() >= PING_INTERVAL {
             self.pinged_at = Instant::now();
             self.connection.queue(&Packet::PingReq);
         }
     }
-}
-
-fn packet_id(number: u64) -> PacketId {
-    PacketId::new((number % u64::from(u16::MAX)) as u16 + 1).expect("the identifier is not 0")
 }

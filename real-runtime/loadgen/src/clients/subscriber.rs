@@ -5,12 +5,11 @@ use crate::plan::Workload;
 use crate::run::arrivals::Arrival;
 use crate::run::{Run, Stage};
 use crate::stamp::Stamp;
-use broker_core::codec::packet::{Ack, Publish};
-use broker_core::codec::{Packet, QoS, ReasonCode};
-use broker_core::ids::PacketId;
+use broker_core::codec::packet::Publish;
 use futures_util::future::{Either, select};
+use quorate_node::mqtt_client;
+use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
@@ -26,16 +25,20 @@ pub(crate) struct Subscriber<'a> {
     index: u32,
     /// The highest sequence number received from each publisher.
     newest: HashMap<u32, u64>,
-    /// The packet identifiers of QoS 2 messages that await PUBREL. The broker may resend these
-    /// messages.
-    unreleased: HashSet<PacketId>,
+    session: mqtt_client::Subscriber,
     /// When the subscriber last reconnected. The latency of older messages counts from this time.
     reconnected_at: u64,
 }
 
 impl<'a> Subscriber<'a> {
     pub(crate) fn new(run: &'a Run, index: u32) -> Self {
-        Subscriber { run, index, newest: HashMap::new(), unreleased: HashSet::new(), reconnected_at: 0 }
+        Subscriber {
+            run,
+            index,
+            newest: HashMap::new(),
+            session: mqtt_client::Subscriber::default(),
+            reconnected_at: 0,
+        }
     }
 
     /// Receives messages until the run is over, then disconnects.
@@ -91,37 +94,15 @@ impl<'a> Subscriber<'a> {
             }
             let now = self.run.now();
             for packet in packets.drain(..) {
-                if let Some(reply) = self.handle_packet(packet, now)? {
-                    client.queue(&reply);
+                client.acknowledge(&packet);
+                if let Some(publish) = self.session.receive(&packet) {
+                    self.record(publish, now)?;
                 }
             }
             if client.queued_bytes() > 0 {
                 client.send().await?;
             }
         }
-    }
-
-    /// Handles a packet and returns the acknowledgement to send, if any.
-    fn handle_packet(&mut self, packet: Packet, now: u64) -> io::Result<Option<Packet>> {
-        Ok(match packet {
-            Packet::Publish(publish) => {
-                let reply = publish.id.map(|id| match publish.qos {
-                    QoS::ExactlyOnce => Packet::PubRec(Ack::new(id, ReasonCode::Success)),
-                    _ => Packet::PubAck(Ack::new(id, ReasonCode::Success)),
-                });
-                let is_resend = publish.qos == QoS::ExactlyOnce
-                    && publish.id.is_some_and(|id| !self.unreleased.insert(id));
-                if !is_resend {
-                    self.record(&publish, now)?;
-                }
-                reply
-            }
-            Packet::PubRel(ack) => {
-                self.unreleased.remove(&ack.id);
-                Some(Packet::PubComp(Ack::new(ack.id, ReasonCode::Success)))
-            }
-            _ => None,
-        })
     }
 
     fn record(&mut self, publish: &Publish, now: u64) -> io::Result<()> {

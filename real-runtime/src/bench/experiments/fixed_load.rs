@@ -4,8 +4,8 @@
 //! call counts comparable. It is a closed loop with a bounded number of outstanding deliveries, so no
 //! broker needs to drop messages.
 
-use broker_core::codec::packet::{Ack, Publish};
-use broker_core::codec::{Packet, QoS, ReasonCode};
+use broker_core::codec::packet::Publish;
+use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -216,11 +216,8 @@ async fn subscribe(mut client: BenchClient, counters: Rc<Counters>) -> io::Resul
         client.receive(&mut packets).await?;
         let mut deliveries = 0;
         for packet in packets.drain(..) {
-            let Packet::Publish(publish) = packet else { continue };
-            deliveries += 1;
-            if let Some(id) = publish.id {
-                client.queue(&Packet::PubAck(Ack::new(id, ReasonCode::Success)));
-            }
+            deliveries += u64::from(matches!(packet, Packet::Publish(_)));
+            client.acknowledge(&packet);
         }
         client.send().await?;
         counters.receive(deliveries);

@@ -8,9 +8,8 @@ use super::prepared::{self, free_hosts};
 use super::retry::retry;
 use super::{failed, failure};
 use broker_core::auth::Password;
+use broker_core::codec::QoS;
 use broker_core::codec::packet::Publish;
-use broker_core::codec::{Packet, QoS};
-use broker_core::ids::PacketId;
 use futures_util::future::join_all;
 use quorate_common::config::MONITORING_PORT;
 use quorate_common::error::Failure;
@@ -124,13 +123,8 @@ async fn publish(endpoint: &Endpoint, device: usize, password: &Password) -> io:
     (connect.user_name, connect.password) = (Some(name.as_str().into()), Some(password.clone()));
     let mut client = BenchClient::connect_with(endpoint, connect).await?;
     client.subscribe(&format!("lab/{name}/command"), QoS::AtLeastOnce).await?;
-    let reading = Publish::new(format!("lab/{name}/reading"), "21.5");
-    client.queue(&Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: PacketId::new(2), ..reading }));
-    client.send().await?;
-    match client.next_packet().await? {
-        Packet::PubAck(_) => Ok(client),
-        other => Err(io::Error::other(format!("expected PUBACK, but received {other:?}"))),
-    }
+    client.publish(Publish::new(format!("lab/{name}/reading"), "21.5")).await?;
+    Ok(client)
 }
 
 /// Appends the row of a phase to `out`, and closes the connections. Returns whether all devices published.

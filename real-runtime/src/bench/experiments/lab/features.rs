@@ -6,8 +6,6 @@ use super::roster::{Client, REMOTE_NODE, Topic};
 use crate::experiments::prepared::{poll, run_until_accepted};
 use broker_core::auth::Password;
 use broker_core::codec::packet::Publish;
-use broker_core::codec::{Packet, QoS};
-use broker_core::ids::PacketId;
 use quorate_common::error::Failure;
 use quorate_loadgen::BenchClient;
 use quorate_process::Cluster;
@@ -57,14 +55,7 @@ pub(super) async fn mirror_status(
         let number = context.history.borrow().devices[device].messages.iter().rposition(is_status);
         let payload = Payload::Online(number.expect("a connected device has published its status"));
         let publish = Publish::new(context.roster.topic(device, Topic::Presence), payload.to_string());
-        let id = PacketId::new(1);
-        client.queue(&Packet::Publish(Publish { qos: QoS::AtLeastOnce, retain: true, id, ..publish }));
-        client.send().await?;
-        // The PUBACK is the only packet that this client can receive.
-        let mut packets = Vec::new();
-        while packets.is_empty() {
-            client.receive(&mut packets).await?;
-        }
+        client.publish(Publish { retain: true, ..publish }).await?;
     }
     client.disconnect().await
 }

@@ -2,11 +2,11 @@
 
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
-use broker_core::ids::PacketId;
 use bytes::Bytes;
 use quorate_loadgen::client::subscribe_packet;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::io;
+use std::time::Duration;
 
 /// The number of queued messages per offline client.
 const QUEUE_LENGTH: usize = 1_000;
@@ -88,30 +88,12 @@ impl Publisher {
         messages: impl IntoIterator<Item = (String, usize)>,
     ) -> io::Result<()> {
         let mut messages = messages.into_iter().peekable();
-        let mut packets = Vec::new();
+        let message =
+            |(topic, bytes)| Publish { qos, retain, ..Publish::new(topic, Bytes::from(vec![b'x'; bytes])) };
         while messages.peek().is_some() {
-            let mut unacknowledged = 0;
-            for (number, (topic, bytes)) in messages.by_ref().take(BATCH).enumerate() {
-                let mut publish = Publish::new(topic, Bytes::from(vec![b'x'; bytes]));
-                (publish.qos, publish.retain) = (qos, retain);
-                if qos > QoS::AtMostOnce {
-                    publish.id = Some(packet_id(number));
-                    unacknowledged += 1;
-                }
-                self.client.queue(&Packet::Publish(publish));
-            }
-            self.client.send().await?;
-            while unacknowledged > 0 {
-                self.client.receive(&mut packets).await?;
-                unacknowledged -=
-                    packets.drain(..).filter(|packet| matches!(packet, Packet::PubAck(_))).count();
-            }
+            let batch = messages.by_ref().take(BATCH).map(message);
+            self.client.publish_all(batch, BATCH as u16, Duration::MAX, drop).await?;
         }
         Ok(())
     }
-}
-
-/// The packet identifier for the zero-based index `number` within a batch.
-fn packet_id(number: usize) -> PacketId {
-    u16::try_from(number + 1).ok().and_then(PacketId::new).expect("a batch has fewer than 65,536 messages")
 }

@@ -2,10 +2,10 @@
 
 use super::history::{History, Service};
 use super::nodes::USER;
+use crate::experiments::retry::retry;
 use broker_core::auth::Password;
-use broker_core::codec::packet::{Ack, Connect, Publish};
-use broker_core::codec::{Packet, QoS, ReasonCode, Version};
-use broker_core::ids::PacketId;
+use broker_core::codec::packet::{Connect, Publish};
+use broker_core::codec::{QoS, Version};
 use quorate_ledger::{Consumer, Reading, Subscription};
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::cell::{Cell, RefCell};
@@ -89,19 +89,13 @@ impl Context {
         session: &Session,
         work: impl AsyncFn(&mut BenchClient) -> io::Result<T>,
     ) -> io::Result<T> {
-        let deadline = self.now() + RETRY_TIMEOUT;
-        loop {
-            let attempt = async {
-                let mut client = self.connect(session).await?;
-                let result = timeout(RESPONSE_TIMEOUT, work(&mut client)).await??;
-                client.disconnect().await.map(|()| result)
-            };
-            match attempt.await {
-                Err(error) if self.now() < deadline => self.log(&session.id, session.node, &error),
-                result => return result,
-            }
-            sleep(INTERVAL).await;
-        }
+        let attempt = async || {
+            let mut client = self.connect(session).await?;
+            let result = timeout(RESPONSE_TIMEOUT, work(&mut client)).await??;
+            client.disconnect().await.map(|()| result)
+        };
+        let log = |error: &io::Error| self.log(&session.id, session.node, error);
+        retry(RETRY_TIMEOUT, INTERVAL, async || attempt().await.inspect_err(log)).await
     }
 
     /// Creates `session` with one subscription, and returns its index in the ledger.
@@ -126,21 +120,13 @@ impl Context {
 
     /// Publishes `messages` at once, and waits for their acknowledgements.
     pub(super) async fn publish(&self, client: &mut BenchClient, messages: &[Message]) -> io::Result<()> {
-        for (id, (publish, _)) in (1..).map(PacketId::new).zip(messages) {
-            client.queue(&Packet::Publish(Publish { qos: QoS::AtLeastOnce, id, ..publish.clone() }));
-        }
-        client.send().await?;
-        // Acknowledgements keep the order of their publishes. [MQTT-4.6.0-2]
-        for (id, (_, index)) in (1..).map(PacketId::new).zip(messages) {
-            match timeout(RESPONSE_TIMEOUT, client.next_packet()).await?? {
-                Packet::PubAck(ack) if Some(ack.id) == id && !ack.reason.is_error() => {}
-                other => return Err(io::Error::other(format!("a publish was answered with {other:?}"))),
+        let publishes = messages.iter().map(|(it, _)| Publish { qos: QoS::AtLeastOnce, ..it.clone() });
+        let record = |message: usize| {
+            if let Some(index) = messages[message].1 {
+                self.history.borrow_mut().readings.published[index].is_acknowledged = true;
             }
-            if let Some(index) = index {
-                self.history.borrow_mut().readings.published[*index].is_acknowledged = true;
-            }
-        }
-        Ok(())
+        };
+        client.publish_all(publishes, u16::MAX, RESPONSE_TIMEOUT, record).await
     }
 
     /// Runs a device that appears once, with its own identifier, subscription and topics.
@@ -212,20 +198,15 @@ pub(super) async fn run_subscriber(context: Rc<Context>, session: Session, consu
         if !client.session_present() {
             context.report(format!("the session of {} was lost", session.id));
         }
-        let mut packets = Vec::new();
-        loop {
-            client.receive(&mut packets).await?;
-            for packet in packets.drain(..) {
-                let Packet::Publish(publish @ Publish { id: Some(id), .. }) = &packet else {
-                    return Err(io::Error::other(format!("received {packet:?}")));
-                };
-                match context.record_delivery(consumer, publish) {
-                    Some(()) => context.record_success(Service::Deliver(session.node)),
-                    None => context.report(format!("a message on {} is corrupt", publish.topic)),
-                }
-                client.queue(&Packet::PubAck(Ack::new(*id, ReasonCode::Success)));
+        let record = |publish: &Publish| {
+            match context.record_delivery(consumer, publish) {
+                Some(()) => context.record_success(Service::Deliver(session.node)),
+                None => context.report(format!("a message on {} is corrupt", publish.topic)),
             }
-            client.send().await?;
+            Ok(())
+        };
+        loop {
+            client.receive_messages(record).await?;
         }
     };
     context.stay_connected(&session, work).await;

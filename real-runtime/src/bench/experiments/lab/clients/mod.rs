@@ -1,23 +1,21 @@
 //! The devices and subscribers of the lab. They reconnect like real clients, and record a [`History`].
 //!
-//! This file manages connections. [`publishing`] and [`receiving`] handle the messages of each direction.
+//! This file manages connections and publishes. [`receiving`] handles subscriptions and their messages.
 
-mod publishing;
 mod receiving;
 mod sys_topics;
 
-use super::history::{History, Incident, Link, Payload, Stage};
+use super::history::{History, Incident, Link, Message, Payload, Stage};
 use super::roster::{Client, Kind, NODES, Roster, Topic};
 use broker_core::TopicName;
 use broker_core::auth::Password;
-use broker_core::codec::packet::{Connect, Will, WillProperties};
+use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, Version};
-use broker_core::ids::PacketId;
 use quorate_loadgen::client::Refusal;
 use quorate_loadgen::{BenchClient, Endpoint};
+use quorate_node::mqtt_client::{Publisher, Subscriber};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -103,8 +101,8 @@ pub(super) async fn run(context: Rc<Context>, client: Client, password: Password
         has_connected: false,
         opened: Duration::ZERO,
         session: None,
-        uncompleted: Vec::new(),
-        unreleased: BTreeSet::new(),
+        publisher: Publisher::default(),
+        subscriber: Subscriber::default(),
     };
     // The connection of a sleeping device stays open until the next one has replaced it.
     let mut abandoned = None;
@@ -178,10 +176,8 @@ struct State<'a> {
     opened: Duration,
     /// The index of a subscriber's current session in the history.
     session: Option<usize>,
-    /// The published QoS 2 messages that await PUBCOMP.
-    uncompleted: Vec<PacketId>,
-    /// The received QoS 2 messages that await PUBREL.
-    unreleased: BTreeSet<PacketId>,
+    publisher: Publisher,
+    subscriber: Subscriber,
 }
 
 impl State<'_> {
@@ -225,7 +221,9 @@ impl State<'_> {
     async fn serve(&mut self, connection: &mut BenchClient) -> io::Result<Departure> {
         self.subscribe(connection);
         if let Client::Device(device) = self.client {
-            self.resume_publishing(device, connection);
+            self.publisher.resend(self.client.is_durable()).for_each(|packet| connection.queue(&packet));
+            self.publish(device, Topic::Presence, connection);
+            self.publish(device, Topic::Reading, connection);
         }
         let mut packets = Vec::new();
         let mut tick = self.next_tick();
@@ -254,7 +252,7 @@ impl State<'_> {
 
     /// Queues a device's reading, and returns whether it has queued a PINGREQ. In the basic workload, which
     /// freezes no node, a reading replaces the PINGREQ.
-    fn on_tick(&self, connection: &mut BenchClient) -> bool {
+    fn on_tick(&mut self, connection: &mut BenchClient) -> bool {
         // On a slow cluster, new readings would keep a departing device from ever becoming idle.
         let is_quiet = self.context.history.borrow().stage == Stage::Quiet || self.departure().is_some();
         if let (Client::Device(device), false) = (self.client, is_quiet) {
@@ -288,28 +286,42 @@ impl State<'_> {
     /// Whether none of the client's requests is outstanding.
     fn is_idle(&self) -> bool {
         let history = self.context.history.borrow();
-        let is_acknowledged = match self.client {
-            Client::Device(device) => history.unacknowledged(device).next().is_none(),
-            _ => true,
-        };
         let is_subscribed = self.session.is_none_or(|session| history.sessions[session].subscribed.is_some());
-        is_acknowledged && is_subscribed && self.uncompleted.is_empty()
+        is_subscribed && self.publisher.is_idle()
     }
 
     fn on_packet(&mut self, packet: &Packet, connection: &mut BenchClient) {
         let recorded = match packet {
             Packet::PingResp => Some(()),
-            Packet::PubAck(ack) => self.record_acknowledgement(ack.id, QoS::AtLeastOnce),
-            Packet::PubRec(ack) => self.on_pubrec(ack.id, connection),
-            Packet::PubComp(ack) => self.on_pubcomp(ack.id),
             Packet::SubAck(ack) => self.on_suback(&ack.reasons),
-            Packet::Publish(publish) => self.on_publish(publish, connection),
-            Packet::PubRel(release) => return self.on_pubrel(release.id, connection),
-            _ => None,
+            Packet::Publish(_) | Packet::PubRel(_) => self.on_delivery(packet, connection),
+            _ => self.on_acknowledgement(packet, connection),
         };
         if recorded.is_none() {
             self.report(format!("unexpected {packet:?}"));
         }
+    }
+
+    fn publish(&mut self, device: usize, topic: Topic, connection: &mut BenchClient) {
+        let roster = self.context.roster;
+        let messages = &mut self.context.history.borrow_mut().devices[device].messages;
+        let mut publish =
+            Publish::new(roster.topic(device, topic), Payload::new(topic, messages.len()).to_string());
+        publish.qos = roster.qos(device, topic);
+        publish.retain = true;
+        connection.queue(&self.publisher.publish(publish));
+        messages.push(Message { topic, sent: self.context.now(), acknowledged: None });
+    }
+
+    /// Returns `None` if the acknowledgement is unexpected, out of order or repeated.
+    fn on_acknowledgement(&mut self, packet: &Packet, connection: &mut BenchClient) -> Option<()> {
+        let (number, release) = self.publisher.acknowledge(packet).ok()?;
+        let mut history = self.context.history.borrow_mut();
+        let message = &mut history.devices[self.client.number()].messages[number as usize];
+        let is_repeated = release.is_some() && message.acknowledged.is_some();
+        message.acknowledged.get_or_insert(self.context.now());
+        release.iter().for_each(|release| connection.queue(release));
+        (!is_repeated).then_some(())
     }
 
     fn on_disconnect(&mut self, error: &io::Error) {
@@ -322,7 +334,7 @@ impl State<'_> {
         self.record_break();
         if let Some(session) = self.session.take_if(|_| !self.client.is_durable()) {
             self.context.history.borrow_mut().sessions[session].has_ended = true;
-            self.unreleased.clear();
+            self.subscriber = Subscriber::default();
         }
     }
 

@@ -3,9 +3,8 @@
 use super::{State, sys_topics};
 use crate::experiments::lab::history::{Message, Payload};
 use crate::experiments::lab::roster::Client;
-use broker_core::codec::packet::{Ack, Publish};
-use broker_core::codec::{Packet, QoS, ReasonCode};
-use broker_core::ids::PacketId;
+use broker_core::codec::packet::Publish;
+use broker_core::codec::{Packet, ReasonCode};
 use quorate_loadgen::BenchClient;
 use quorate_loadgen::client::subscribe_packet;
 
@@ -32,28 +31,13 @@ impl State<'_> {
     }
 
     /// Returns `None` if this client cannot expect the message.
-    pub(super) fn on_publish(&mut self, publish: &Publish, connection: &mut BenchClient) -> Option<()> {
-        match publish.id.map(|id| Ack::new(id, ReasonCode::Success)) {
-            Some(ack) if publish.qos == QoS::ExactlyOnce => {
-                let is_new = self.unreleased.insert(ack.id);
-                connection.queue(&Packet::PubRec(ack));
-                // [MQTT-4.3.3-2]
-                if !is_new {
-                    return Some(());
-                }
-            }
-            Some(ack) => connection.queue(&Packet::PubAck(ack)),
-            None => {}
-        }
+    pub(super) fn on_delivery(&mut self, packet: &Packet, connection: &mut BenchClient) -> Option<()> {
+        connection.acknowledge(packet);
+        let Some(publish) = self.subscriber.receive(packet) else { return Some(()) };
         match self.client {
             Client::Watcher(_) => sys_topics::record(self.context, publish),
             _ => self.record_delivery(publish),
         }
-    }
-
-    pub(super) fn on_pubrel(&mut self, id: PacketId, connection: &mut BenchClient) {
-        self.unreleased.remove(&id);
-        connection.queue(&Packet::PubComp(Ack::new(id, ReasonCode::Success)));
     }
 
     /// Returns `None` unless a device has sent this message, and it matches a filter of this client.

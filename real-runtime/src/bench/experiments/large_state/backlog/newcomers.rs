@@ -1,9 +1,8 @@
 //! The devices that connect while a queue grows or drains. A backlog must not lock them out.
 
 use super::readings::unless_stalled;
+use broker_core::codec::QoS;
 use broker_core::codec::packet::Publish;
-use broker_core::codec::{Packet, QoS};
-use broker_core::ids::PacketId;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::cell::Cell;
 use std::io;
@@ -28,11 +27,6 @@ pub(super) async fn run(endpoints: &[Endpoint], served: &Cell<usize>) -> io::Err
 async fn visit(endpoint: &Endpoint, id: &str) -> io::Result<()> {
     let mut client = BenchClient::connect(endpoint, id.to_owned(), true).await?;
     client.subscribe(&format!("devices/{id}/commands"), QoS::AtLeastOnce).await?;
-    let publish = Publish::new(format!("devices/{id}/state"), "online");
-    client.queue(&Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: PacketId::new(1), ..publish }));
-    client.send().await?;
-    match client.next_packet().await? {
-        Packet::PubAck(_) => client.disconnect().await,
-        other => Err(io::Error::other(format!("its publish was answered with {other:?}"))),
-    }
+    client.publish(Publish::new(format!("devices/{id}/state"), "online")).await?;
+    client.disconnect().await
 }

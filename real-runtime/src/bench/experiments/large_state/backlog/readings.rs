@@ -1,16 +1,15 @@
 //! Publishes numbered sensor readings, and verifies their delivery with the outcome ledger.
 
-use broker_core::codec::packet::{Ack, Publish};
-use broker_core::codec::{Packet, QoS, ReasonCode};
-use broker_core::ids::PacketId;
+use broker_core::codec::QoS;
+use broker_core::codec::packet::Publish;
 use bytestring::ByteString;
 use futures_util::future::try_join_all;
 use quorate_ledger::{Arrival, Sequence};
+use quorate_loadgen::client::within;
 use quorate_loadgen::stamp::Stamp;
 use quorate_loadgen::{BenchClient, Endpoint};
 use std::io;
 use std::time::Duration;
-use tokio::time::timeout;
 
 const ROOMS: u32 = 50;
 const SENSORS: u32 = 1_000;
@@ -49,29 +48,15 @@ async fn run_publisher(
     Load { messages, payload_bytes }: Load,
 ) -> io::Result<()> {
     let mut client = BenchClient::connect(endpoint, format!("sensors-{index}"), true).await?;
-    let mut numbers = (index..messages).step_by(PUBLISHERS as usize);
-    let mut free_ids: Vec<PacketId> = (1..=WINDOW).filter_map(PacketId::new).collect();
-    let (topics, mut packets) = (topics(), Vec::new());
-    loop {
-        for number in numbers.by_ref().take(free_ids.len()) {
-            if number > 0 && number.is_multiple_of(PROGRESS_STEP) {
-                eprintln!("  {number} of {messages} published");
-            }
-            let mut publish = reading(&topics, number, payload_bytes);
-            (publish.qos, publish.id) = (QoS::AtLeastOnce, free_ids.pop());
-            client.queue(&Packet::Publish(publish));
+    let topics = topics();
+    let readings = (index..messages).step_by(PUBLISHERS as usize).map(|number| {
+        if number > 0 && number.is_multiple_of(PROGRESS_STEP) {
+            eprintln!("  {number} of {messages} published");
         }
-        if free_ids.len() == usize::from(WINDOW) {
-            return client.disconnect().await;
-        }
-        unless_stalled(client.send()).await?;
-        unless_stalled(client.receive(&mut packets)).await?;
-        for packet in packets.drain(..) {
-            if let Packet::PubAck(ack) = packet {
-                free_ids.push(ack.id);
-            }
-        }
-    }
+        Publish { qos: QoS::AtLeastOnce, ..reading(&topics, number, payload_bytes) }
+    });
+    client.publish_all(readings, WINDOW, STALL_TIMEOUT, drop).await?;
+    client.disconnect().await
 }
 
 /// Resumes the session. Fails unless all readings arrive intact, and in order for each topic.
@@ -80,18 +65,13 @@ pub(super) async fn drain(endpoint: &Endpoint, Load { messages, payload_bytes }:
     if !client.session_present() {
         return Err(io::Error::other("the subscriber's session was lost"));
     }
-    let (mut verifier, mut packets) = (Verifier::new(payload_bytes), Vec::new());
+    let mut verifier = Verifier::new(payload_bytes);
     while verifier.arrived < messages {
-        unless_stalled(client.receive(&mut packets)).await.map_err(|error| {
-            io::Error::other(format!("only {} of {messages} readings arrived: {error}", verifier.arrived))
-        })?;
-        for packet in packets.drain(..) {
-            let Packet::Publish(publish) = packet else { continue };
-            verifier.record(&publish)?;
-            let id = publish.id.ok_or_else(|| io::Error::other("a reading arrived with QoS 0"))?;
-            client.queue(&Packet::PubAck(Ack::new(id, ReasonCode::Success)));
-        }
-        unless_stalled(client.send()).await?;
+        unless_stalled(client.receive_messages(|reading| verifier.record(reading))).await.map_err(
+            |error| {
+                io::Error::other(format!("only {} of {messages} readings arrived: {error}", verifier.arrived))
+            },
+        )?;
     }
     verifier.check_complete(messages)?;
     eprintln!("all {messages} readings arrived in order, with {} duplicates", verifier.duplicates);
@@ -100,8 +80,7 @@ pub(super) async fn drain(endpoint: &Endpoint, Load { messages, payload_bytes }:
 
 /// Fails if `step` takes longer than [`STALL_TIMEOUT`].
 pub(super) async fn unless_stalled<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let stalled = |_| io::Error::other(format!("no progress for {} s", STALL_TIMEOUT.as_secs()));
-    timeout(STALL_TIMEOUT, step).await.map_err(stalled)?
+    within(STALL_TIMEOUT, step).await
 }
 
 fn topics() -> Vec<ByteString> {

@@ -7,8 +7,8 @@
 //! 2. After another line of input, they all reconnect.
 //! 3. Each device receives a message.
 
-use broker_core::codec::packet::Ack;
-use broker_core::codec::{Packet, QoS, ReasonCode};
+use broker_core::codec::QoS;
+use broker_core::codec::packet::Publish;
 use futures_util::future::try_join_all;
 use quorate_loadgen::{BenchClient, EXTRA_FILES, Endpoint};
 use quorate_node::os::limits::open_files;
@@ -92,11 +92,18 @@ async fn connect(endpoint: &Endpoint, device: u32) -> io::Result<BenchClient> {
 
 /// Keeps a device connected.
 async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<Fleet>>) {
+    let on_message = |message: &Publish| {
+        fleet
+            .borrow_mut()
+            .served
+            .extend(message.topic.starts_with(&format!("dev/{device}/")).then_some(device));
+        Ok(())
+    };
     loop {
         if let Ok(mut client) = connect(&endpoint, device).await {
             fleet.borrow_mut().has_lost_session |= !client.session_present();
             fleet.borrow_mut().connected.insert(device);
-            while receive(&mut client, device, &fleet).await.is_ok() {}
+            while client.receive_messages(on_message).await.is_ok() {}
             fleet.borrow_mut().connected.remove(&device);
             fleet.borrow_mut().disconnected.insert(device);
         } else {
@@ -104,21 +111,6 @@ async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<Fleet>>) 
         }
         sleep(RECONNECT_DELAY).await;
     }
-}
-
-async fn receive(client: &mut BenchClient, device: u32, fleet: &RefCell<Fleet>) -> io::Result<()> {
-    let mut packets = Vec::new();
-    client.receive(&mut packets).await?;
-    for packet in packets {
-        if let Packet::Publish(publish) = packet
-            && let Some(id) = publish.id
-            && publish.topic.starts_with(&format!("dev/{device}/"))
-        {
-            fleet.borrow_mut().served.insert(device);
-            client.queue(&Packet::PubAck(Ack::new(id, ReasonCode::Success)));
-        }
-    }
-    client.send().await
 }
 
 /// Waits until no device is `pending`, and prints the report.

@@ -1,7 +1,12 @@
 //! The client side of an MQTT connection, for the load generator, `chaos` and the tests.
 //!
 //! [`MqttClient`] encodes, batches, frames and decodes packets on an asynchronous or a blocking stream. It
-//! sends nothing by itself: acknowledgements, pings and timeouts are left to the caller.
+//! sends nothing by itself: acknowledgements, pings and timeouts are left to the caller. [`Publisher`] and
+//! [`Subscriber`] hold the state that a client takes from one connection to the next.
+
+mod session;
+
+pub use session::{Publisher, Subscriber, acknowledgement};
 
 use broker_core::codec::packet::{
     Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
