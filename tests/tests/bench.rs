@@ -23,8 +23,8 @@ fn bench(address: SocketAddr, options: &str) -> Process {
 /// Parses the JSON output into the name and the only round of each workload.
 fn measured(finished: &Finished) -> Vec<(String, Value)> {
     assert!(finished.status.success(), "{finished:?}");
-    let workloads: Vec<Value> =
-        serde_json::from_str(&finished.lines.join("\n")).expect("the output is valid JSON");
+    assert_eq!(finished.stderr.contains("not a release build"), cfg!(debug_assertions), "{finished:?}");
+    let workloads: Vec<Value> = serde_json::from_str(&finished.stdout).expect("the output is valid JSON");
     let round = |workload: Value| {
         let name = workload["workload"].as_str().expect("the workload has a name").to_owned();
         (name, workload["brokers"][0]["rounds"][0].clone())

@@ -48,6 +48,17 @@ fn every_command_takes_its_flags() {
 }
 
 #[test]
+fn the_note_about_the_build_goes_to_standard_error() {
+    let dir = Workdir::with_binary(quorate_binary());
+    fs::create_dir(dir.path("service")).expect("the directory is writable");
+    for line in ["prepare lab 127.0.0.1 127.0.0.2 127.0.0.3", "install lab/node-1 --into service"] {
+        let finished = dir.run(line).assert_success();
+        let has_note = [&finished.stdout, &finished.stderr].map(|text| text.contains("not a release build"));
+        assert_eq!(has_note, [false, cfg!(debug_assertions)], "{finished:?}");
+    }
+}
+
+#[test]
 fn every_released_option_is_still_in_its_section() {
     let (mut section, mut options) = (String::new(), BTreeSet::new());
     for line in run(&["config", "--markdown"]).lines {
