@@ -121,6 +121,21 @@ fn an_expired_certificate_cannot_resume_its_session() {
 }
 
 #[test]
+#[cfg_attr(not(full_campaign), ignore = "waits 30 s; needs QUORATE_CAMPAIGN=full")]
+fn a_deleted_crl_applies_until_the_operator_reloads() {
+    let dir = configure("");
+    issue(&dir, "ca", "stolen", 7, |_| {});
+    write(&dir, "ca.crl", crl(&issuer(&dir, "ca"), 7).der());
+    let (mut broker, address) = start(&dir);
+    let is_admitted = || logs_in(&mut encrypt_with(&config_of(&dir, "stolen"), address));
+    std::fs::remove_file(dir.path("certs/ca.crl")).expect("the file exists");
+    broker.expect_log("ca.crl is missing or older than before");
+    assert!(!is_admitted());
+    reload(&mut broker);
+    assert!(is_admitted());
+}
+
+#[test]
 fn a_reload_disconnects_revoked_clients_in_every_state() {
     let dir = configure("[websocket]\nlisten_tls = [\"127.0.0.1:0\"]");
 

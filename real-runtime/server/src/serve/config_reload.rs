@@ -2,7 +2,7 @@
 //! of each changed option. Certificates are also reloaded when their files change.
 
 use super::reload::{
-    AccessFiles, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
+    AccessFiles, Trigger, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
 };
 use super::renewal::{self, Renewals};
 use super::table_reload::{self, AppliedTables};
@@ -125,7 +125,7 @@ impl<S: Stream> Reloader<S> {
         report.errors.extend(access.errors);
         report.warnings.extend(access.warning);
         if self.listeners.with_tls().next().is_some() {
-            match self.reload_certificates(&mut *self.renewals.lock().await).await {
+            match self.reload_certificates(&mut *self.renewals.lock().await, Trigger::Operator).await {
                 Ok(()) => report.reloaded.push("certificates".to_owned()),
                 Err(error) => report.errors.push(error.to_string()),
             }
@@ -159,14 +159,15 @@ impl<S: Stream> Reloader<S> {
             let mut renewals = self.renewals.lock().await;
             if on_blocking_pool(&mut renewals, Renewals::has_changed).await {
                 // The failure is logged, and there is no caller to report it to.
-                self.reload_certificates(&mut renewals).await.ok();
+                self.reload_certificates(&mut renewals, Trigger::FileChange).await.ok();
             }
         }
     }
 
-    async fn reload_certificates(&self, renewals: &mut Renewals) -> Result<(), Failure> {
+    async fn reload_certificates(&self, renewals: &mut Renewals, trigger: Trigger) -> Result<(), Failure> {
         on_blocking_pool(renewals, Renewals::before_load).await;
-        let result = apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys).await;
+        let result =
+            apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys, trigger).await;
         self.node.borrow_mut().host_state().certificate_error =
             result.as_ref().err().map(ToString::to_string);
         result

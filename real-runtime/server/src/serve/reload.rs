@@ -156,8 +156,17 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
     let config = Arc::new(config);
     while signal.next().await.is_some() {
         // The failure is logged, and there is no caller to report it to.
-        apply_certificates(config.clone(), Listeners::new(&config), &keys).await.ok();
+        apply_certificates(config.clone(), Listeners::new(&config), &keys, Trigger::Operator).await.ok();
     }
+}
+
+/// The cause of a reload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    /// SIGHUP, or `quorate config reload`.
+    Operator,
+    /// A file has changed. That can be an accident, so the reload must not readmit a revoked certificate.
+    FileChange,
 }
 
 /// One reload of [`reload_certificates`]. Logs the result.
@@ -165,10 +174,19 @@ pub(super) async fn apply_certificates(
     config: Arc<Config>,
     listeners: Listeners,
     keys: &Keys,
+    trigger: Trigger,
 ) -> Result<(), Failure> {
     let read = spawn_blocking(move || KeyFiles::load_for(&config, &listeners)).await;
     let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
-    let files = read.and_then(|files| Ok(files?)).inspect_err(|why| {
+    let check = |files: KeyFiles| match keys.crl_lost_in(&files) {
+        Some(path) if trigger == Trigger::FileChange => Err(Failure::run(format!(
+            "the revocation list (CRL) in {} is missing or older than before, which could readmit revoked \
+             certificates; restore the list, or accept the change with `quorate config reload`",
+            path.display()
+        ))),
+        _ => Ok(files),
+    };
+    let files = read.and_then(|files| check(files?)).inspect_err(|why| {
         tracing::error!(
             name: "certificates_not_reloaded", target: "tls",
             "cannot reload the certificates; the previous ones stay in effect: {why}"

@@ -58,7 +58,7 @@ impl HostInput {
         let mut conditions = certificates::conditions(own, self.expiries.iter(), self.now, options);
         if let Some(error) = &self.state.certificate_error {
             let text = format!(
-                "the node cannot load its certificate files, so it uses the previous ones and would not start again: {error}"
+                "the node cannot load its certificate files, so it uses the previous ones and must not be restarted: {error}"
             );
             conditions.push(Condition { delay: OUTAGE_ALERT_DELAY, ..here("certificate_unusable", text) });
         }

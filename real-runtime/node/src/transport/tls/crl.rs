@@ -54,6 +54,9 @@ pub(crate) struct Revocations {
     serials: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
     #[serde(skip)]
     lists: BTreeMap<CanonicalName, Vec<CrlSummary>>,
+    /// The `SubjectPublicKeyInfo` of each configured root CA.
+    #[serde(skip)]
+    roots: BTreeSet<Vec<u8>>,
 }
 
 /// The properties of a CRL that are checked against a CA in a peer's certificate chain.
@@ -214,6 +217,8 @@ impl Revocations {
         // Skip CA certificates that cannot be parsed, since they cannot verify a CRL's signature.
         let cas: Vec<_> = cas.iter().filter_map(|ca| certificate::parse(ca).ok()).collect();
         let mut revocations = Revocations::default();
+        let roots = cas.iter().filter(|ca| ca.subject() == ca.issuer());
+        revocations.roots.extend(roots.map(|ca| ca.public_key().raw.to_vec()));
         for list in lists {
             let (parsed, file) = (list.parse()?, list.path.display());
             let summary = CrlSummary::new(&parsed, &list.path, list.verify(&parsed, &cas)?);
@@ -234,6 +239,30 @@ impl Revocations {
             );
         }
         Ok(revocations)
+    }
+
+    /// The file of a CRL whose revocations `new` has lost, because that CRL is missing or was replaced by an
+    /// older one. A newer CRL may omit entries, as a CA does for expired certificates. The CRL of a root CA
+    /// may go with that CA.
+    pub(super) fn lost_in(&self, new: &Revocations) -> Option<&Path> {
+        for (issuer, lists) in &self.lists {
+            let successors = new.lists.get(issuer).map_or(&[][..], Vec::as_slice);
+            for list in lists {
+                let has_all_entries = (new.serials.get(&list.encoded_issuer))
+                    .is_some_and(|serials| serials.is_superset(&self.serials[&list.encoded_issuer]));
+                let has_successor =
+                    successors.iter().any(|it| it.path == list.path && it.this_update >= list.this_update);
+                let is_distrusted = matches!(&list.signer, Signer::Configured(key)
+                    if self.roots.contains(key) && !new.roots.contains(key));
+                // One file can hold several CRLs of an issuer, such as a base and a delta.
+                let in_file = |all: &[CrlSummary]| all.iter().filter(|it| it.path == list.path).count();
+                let is_renewed = has_successor && in_file(successors) >= in_file(lists);
+                if !(has_all_entries || is_renewed || is_distrusted) {
+                    return Some(&list.path);
+                }
+            }
+        }
+        None
     }
 
     /// Whether a certificate of `chain` is revoked. A certificate that cannot be parsed counts as
@@ -324,7 +353,7 @@ pub(crate) fn key_serial(public_key: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use super::{CertificateDer, Crl, Path, Revocations, key_serial};
+    use super::{ASN1Time, BTreeSet, CertificateDer, Crl, Path, Revocations, key_serial};
     use rustls::pki_types::pem::PemObject as _;
 
     /// A CA, a certificate with the serial number 200, and the output of `openssl ca -gencrl` that
@@ -363,6 +392,34 @@ JXLz0dvZZgAPHAs=
         for cas in [ca, &[]] {
             let revocations = Revocations::of(&lists, cas).expect("a valid list");
             assert!(revocations.has_any(revoked) && !revocations.has_any(ca));
+        }
+    }
+
+    #[test]
+    fn revocations_are_lost_unless_they_move_or_their_authority_withdraws_them() {
+        let ca = [CertificateDer::from_pem_slice(OPENSSL.as_bytes()).expect("a certificate")];
+        let load = |text, file, cas| {
+            Revocations::of(&Crl::all_in(text, Path::new(file)).expect("PEM"), cas).expect("valid lists")
+        };
+        let emptied = |later_s: i64| {
+            let mut revocations = load(OPENSSL, "ca.crl", &ca[..]);
+            revocations.serials.values_mut().for_each(BTreeSet::clear);
+            for list in revocations.lists.values_mut().flatten() {
+                list.this_update =
+                    ASN1Time::from_timestamp(list.this_update.timestamp() + later_s).expect("a time");
+            }
+            revocations
+        };
+        let old = load(OPENSSL, "ca.crl", &ca);
+        for (change, new, is_lost) in [
+            ("unchanged", load(OPENSSL, "ca.crl", &ca), false),
+            ("moved", load(OPENSSL, "ca.crt", &ca), false),
+            ("deleted", load("", "ca.crl", &ca), true),
+            ("deleted with its CA", load("", "ca.crl", &[]), false),
+            ("older", emptied(-1), true),
+            ("newer", emptied(1), false),
+        ] {
+            assert_eq!(old.lost_in(&new), is_lost.then_some(Path::new("ca.crl")), "{change}");
         }
     }
 

@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -48,6 +48,7 @@ pub struct KeyFiles {
     /// The server and client configurations for links between members.
     members: Option<(Server, Arc<ClientConfig>)>,
     expiries: Expiries,
+    revocations: Arc<Revocations>,
     /// The fingerprint of the node's own key.
     fingerprint: Option<String>,
 }
@@ -112,6 +113,12 @@ impl Keys {
     /// Uses `files` for new handshakes. Existing connections stay open.
     pub fn replace(&self, files: KeyFiles) {
         *self.files.borrow_mut() = files;
+    }
+
+    /// The file of a CRL in use whose revocations `files` have lost.
+    #[doc(hidden)]
+    pub fn crl_lost_in(&self, files: &KeyFiles) -> Option<PathBuf> {
+        self.files.borrow().revocations.lost_in(&files.revocations).map(Path::to_owned)
     }
 
     /// Replaces the keys that the replicated settings revoke, and ends their open connections.
@@ -275,7 +282,7 @@ impl KeyFiles {
                 .map(|cas| Verifier::new(cas, revocations.clone(), is_required))
         };
         let fingerprint = own.and_then(|own| certificate::leaf_fingerprint(&own.chain));
-        let mut files = KeyFiles { fingerprint, ..KeyFiles::default() };
+        let mut files = KeyFiles { fingerprint, revocations: revocations.clone(), ..KeyFiles::default() };
         for pair in &pairs {
             pair.warn_if_revoked(&revocations);
         }
