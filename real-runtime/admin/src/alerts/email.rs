@@ -3,6 +3,7 @@
 //! Each recipient gets a session of its own. A server can refuse a recipient at RCPT or after DATA, and
 //! only a separate transaction attributes either refusal to one address.
 
+use super::encoded_words;
 use super::notification::{Origin, SendError};
 use lettre::address::Envelope;
 use lettre::message::Mailbox;
@@ -123,8 +124,10 @@ impl Mailer {
         let host = origin.host.as_ref().map(|host| format!(" on {}", plain(host))).unwrap_or_default();
         let unique =
             getrandom::u64().ok().map(|random| format!("<{random:016x}@{}>", self.from.email.domain()));
-        let builder =
-            Message::builder().from(self.from.clone()).subject(origin.title(alert)).message_id(unique);
+        let builder = Message::builder()
+            .from(self.from.clone())
+            .raw_header(subject(origin.title(alert)))
+            .message_id(unique);
         let builder = self.to.iter().cloned().fold(builder, |builder, to| builder.to(to));
         builder
             .raw_header(automatic)
@@ -194,4 +197,26 @@ fn read<T>(
     config::Credentials::read(options.stored.as_ref(), path, FILE_BYTES_MAX)
         .and_then(|text| parse(&text).map_err(io::Error::other))
         .map_err(|source| EmailError::File { key, path: path.to_owned(), source })
+}
+
+/// lettre encodes only non-ASCII words, so a mail program would decode a topic that looks like an encoded word.
+fn subject(title: String) -> HeaderValue {
+    let name = HeaderName::new_from_ascii_str("Subject");
+    if !encoded_words::looks_encoded(&title) {
+        return HeaderValue::new(name, title);
+    }
+    let folded = encoded_words::encode(&title).join("\r\n ");
+    HeaderValue::dangerous_new_pre_encoded(name, title, folded)
+}
+
+#[cfg(test)]
+mod tests {
+    use lettre::message::header::Headers;
+
+    #[test]
+    fn an_encoded_word_in_a_subject_stays_text() {
+        let mut headers = Headers::new();
+        headers.insert_raw(super::subject("=?a?q?b?=".to_owned()));
+        assert_eq!(headers.to_string(), "Subject: =?UTF-8?Q?=3D=3Fa=3Fq=3Fb=3F=3D?=\r\n");
+    }
 }

@@ -11,6 +11,7 @@
 mod delivery;
 mod destination;
 mod email;
+mod encoded_words;
 mod history_file;
 mod host;
 mod inherited;

@@ -3,6 +3,7 @@
 //! An alert's text can quote a client identifier. Each format therefore disables or escapes the
 //! service's markup and mentions, and stays within its length limit.
 
+use crate::alerts::encoded_words;
 use crate::alerts::notification::Origin;
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
@@ -146,15 +147,12 @@ fn ntfy(title: String, text: &str, state: AlertState) -> Request {
     Request { headers, body: fit(text, NTFY_BYTES_MAX, String::from) }
 }
 
-/// Encodes non-ASCII `text` as an RFC 2047 word, which ntfy decodes.
+/// Encodes `text` unless ntfy would show it unchanged.
 fn encode_header(text: String) -> String {
-    if text.is_ascii() {
+    if text.is_ascii() && !encoded_words::looks_encoded(&text) {
         return text;
     }
-    let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() { char::from(byte).into() } else { format!("={byte:02X}") }
-    };
-    format!("=?UTF-8?Q?{}?=", text.bytes().map(encode).collect::<String>())
+    encoded_words::encode(&text).join(" ")
 }
 
 /// The request body for Alertmanager, which identifies an alert by its labels. The labels omit the reporting
@@ -207,6 +205,11 @@ mod tests {
 
     fn body(format: Format, text: &str, state: AlertState) -> Value {
         serde_json::from_str(&request(format, text, state).body).expect("JSON")
+    }
+
+    #[test]
+    fn an_encoded_word_in_a_title_stays_text() {
+        assert_eq!(super::encode_header("=?a?q?b?=".to_owned()), "=?UTF-8?Q?=3D=3Fa=3Fq=3Fb=3F=3D?=");
     }
 
     #[test]
