@@ -138,6 +138,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - { series: 'quorate_alert_active{instance="quorate-1:9883", job="quorate", alert="alert_of_a_later_version"}', values: "_ 1x10" }
+    alert_rule_test:
+      - { alertname: QuorateNoticed, eval_time: 0m }
+      - alertname: QuorateNoticed
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { instance: "quorate-1:9883", job: "quorate", alert: "alert_of_a_later_version", severity: "warning" }
+            exp_annotations:
+              summary: "quorate-1:9883 reports alert_of_a_later_version"
+              description: "`quorate top` and the node's log name the affected client and the remedy."
+
+  - interval: 1m
+    input_series:
       - { series: 'quorate_acknowledge_seconds_bucket{instance="quorate-1:9883", job="quorate", le="1"}', values: "0x30" }
       - { series: 'quorate_acknowledge_seconds_bucket{instance="quorate-1:9883", job="quorate", le="3"}', values: "0+60x30" }
       - { series: 'quorate_acknowledge_seconds_bucket{instance="quorate-1:9883", job="quorate", le="+Inf"}', values: "0+60x30" }

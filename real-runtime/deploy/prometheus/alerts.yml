@@ -103,9 +103,10 @@ groups:
           summary: "{{ $labels.instance }} recovered from a damaged snapshot"
           description: "No data is lost. Check the disk, and take a backup with `quorate backup`."
 
-      # Alerts that the nodes raise themselves and that no other metric covers. `docs/reference/events.md` explains the names.
+      # Every alert that the nodes raise themselves, except those with a rule above. A new alert thus needs no rule.
+      # `docs/reference/events.md` explains the names.
       - alert: QuorateNoticed
-        expr: quorate_alert_active{alert=~"queue_nearly_full|failed_logins|clients_refused|segment_damaged|log_damaged|disk_slow|memory_short|clock_differs|address_lost|certificate_.+|backup_.+|bridge_.+"} == 1
+        expr: quorate_alert_active{alert!~"node_down|no_quorum|node_problem|messages_dropped|replica_behind|disk_nearly_full|snapshot_damaged"} == 1
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.alert }}"
