@@ -95,6 +95,7 @@ class Sensor:
 
     async def run_connection(self, broker: str) -> None:
         host, port = broker.rsplit(":", 1)
+        host = host.strip("[]")
         family, _, _, _, address = socket.getaddrinfo(host, int(port), 0, socket.SOCK_STREAM)[0]
         # `asyncio.open_connection` would leak its socket after a timeout, and poll TLS every millisecond.
         connection = tcp = socket.socket(family)

@@ -80,7 +80,7 @@ class Sensor:
 
     def run_connection(self, broker: str) -> None:
         host, port = broker.rsplit(":", 1)
-        self.client.connect(host, int(port), keepalive=self.timeout_s)
+        self.client.connect(host.strip("[]"), int(port), keepalive=self.timeout_s)
         # Paho resends the unacknowledged message after CONNACK. An earlier publish would overtake it.
         self.poll_until(lambda: self.client.is_connected() and self.in_flight is None)
         self.publish("status", reported := self.status, retain=True)
