@@ -54,7 +54,7 @@ fn run_full(dir: &Workdir, arguments: &str) -> (Finished, String) {
 
 #[test]
 fn full_continues_after_a_failure_and_resumes_until_the_sources_change() {
-    if !are_installed(&["git"]) {
+    if !are_installed(&["flock", "git"]) {
         return;
     }
     let dir = Workdir::new();
@@ -86,4 +86,10 @@ fn full_continues_after_a_failure_and_resumes_until_the_sources_change() {
         assert_eq!(run_full(&dir, "--list").1, "");
         assert_eq!(run_full(&dir, "").1, "ab", "{file}");
     }
+
+    // A pass during which the sources changed counts neither for the old nor for the new sources.
+    dir.write("ci/jobs.txt", "a touch edited\nb printf b >>target/started\n");
+    assert_eq!(run_full(&dir, "").0.status.code(), Some(1));
+    fs::remove_file(dir.path("edited")).expect("the job created the file");
+    assert_eq!(run_full(&dir, "b").1, "b");
 }
