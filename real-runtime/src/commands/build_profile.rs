@@ -6,7 +6,7 @@ use quorate_common::output::write_stderr;
 pub fn note_unless_release() {
     if cfg!(debug_assertions) {
         write_stderr(
-            "note: this is not a release build, so it is several times slower. For deployment and \
+            "note: this is not a release build, so it needs more CPU time. For deployment and \
              benchmarks, run `cargo build --release`, and use the programs in target/release\n",
         );
     }
