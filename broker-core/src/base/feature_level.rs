@@ -4,7 +4,7 @@
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
 //!
-//! Levels 1 to 5 are released, and must not change. The next new format starts level 6.
+//! Levels 1 to 5 are released, and must not change. New formats belong to level 6.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,11 +20,12 @@ impl FeatureLevel {
     /// Sessions are owned by the user who created them, and every stored or transmitted type has
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
-    // Use `SECOND` to `FIFTH` only in tables of format versions. Feature checks use the named constants.
+    // Use `SECOND` to `SIXTH` only in tables of format versions. Feature checks use the named constants.
     const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     pub(crate) const FIFTH: FeatureLevel = FeatureLevel(5);
+    pub(crate) const SIXTH: FeatureLevel = FeatureLevel(6);
 
     /// A member records each of its starts, and stays fenced once its data is known to be rolled back.
     /// Depends on the binaries, not on the cluster's level.
@@ -134,8 +135,12 @@ impl FeatureLevel {
     /// Shards publish the presence events, and record the messages on which sessions are stuck.
     pub(crate) const CONNECTION_REPORTS: FeatureLevel = FeatureLevel::FIFTH;
 
+    /// A rule for silent topics can exclude topics.
+    #[doc(hidden)]
+    pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;
+
     /// The highest feature level that this build supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel::FIFTH;
+    pub const NEWEST: FeatureLevel = FeatureLevel::SIXTH;
 
     /// The feature level with the given number.
     pub const fn new(number: u16) -> Self {

@@ -9,12 +9,13 @@ use std::fmt::Debug;
 
 /// Golden files with the encodings introduced at each feature level. The files of released levels
 /// must never change.
-const GOLDEN_FILES: [&str; 5] = [
+const GOLDEN_FILES: [&str; 6] = [
     include_str!("../../../tests/formats/9b8caab.txt"),
     include_str!("../../../tests/formats/level-2.txt"),
     include_str!("../../../tests/formats/level-3.txt"),
     include_str!("../../../tests/formats/level-4.txt"),
     include_str!("../../../tests/formats/level-5.txt"),
+    include_str!("../../../tests/formats/level-6.txt"),
 ];
 
 /// Checks a type against the golden files in `broker-core/tests/formats`: every stored encoding

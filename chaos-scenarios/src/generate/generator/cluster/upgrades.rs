@@ -8,8 +8,13 @@ use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
 /// The newest feature level of each released version, where that is below [`FeatureLevel::NEWEST`].
-const RELEASED: [FeatureLevel; 4] =
-    [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::new(3), FeatureLevel::new(4)];
+const RELEASED: [FeatureLevel; 5] = [
+    FeatureLevel::FIRST,
+    FeatureLevel::OWNED_SESSIONS,
+    FeatureLevel::new(3),
+    FeatureLevel::new(4),
+    FeatureLevel::new(5),
+];
 
 /// Lets half of the scenarios for several nodes start with older versions. Everything else in these scenarios
 /// stays the same.
@@ -71,10 +76,10 @@ mod tests {
     #[test]
     fn clusters_start_from_each_released_level_and_from_each_mixture() {
         let levels = |seed| -> BTreeSet<FeatureLevel> {
-            (1..=4).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
+            (1..=5).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
         };
         let drawn: BTreeSet<Vec<FeatureLevel>> =
-            (0..1_000).map(|seed| Vec::from_iter(levels(seed))).collect();
+            (0..10_000).map(|seed| Vec::from_iter(levels(seed))).collect();
         assert_eq!(drawn.len(), (1 << RELEASED.len()) - 1, "{drawn:?}");
     }
 }
