@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use tests::installed::report_skipped;
 use tests::small_disk::SmallDisk;
 use tests::{Client, Cluster, Process, Workdir, quorate_binary, run, succeed, v3};
 
@@ -115,6 +116,21 @@ fn backups_leave_the_node_its_disk_space() {
         attempts.enumerate().find(|(_, attempt)| !attempt.status.success()).expect("16 do not fit");
     assert!(succeeded > 0);
     refused.assert_error(1, "the node might drop messages");
+
+    let shell = |script: &str| {
+        let mut command = disk.command("sh".as_ref());
+        command.args(["-c", &format!("cd {folder} && {script}")]).arg(quorate_binary());
+        run(command.arg(dir.path("q.toml")))
+    };
+    shell(r#""$0" backup --config "$1" - >redirected"#).assert_error(1, "the node might drop messages");
+    // Like a btrfs subvolume, an overlay has its own device number, but no space of its own.
+    let mount = "mkdir lower upper work overlay && \
+                 mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none overlay";
+    if shell(mount).status.success() {
+        shell(r#""$0" backup --config "$1" overlay/"#).assert_error(1, "the node might drop messages");
+    } else {
+        report_skipped("this system does not allow mounting an overlay");
+    }
     camera.publish_retained("lab/4", &picture);
     succeed(&mut quorate(&format!("backup {}", dir.path("elsewhere.backup").display())));
 }

@@ -1,21 +1,21 @@
 //! Keeps a backup from taking the disk space that the running node needs.
 
+use super::shared_space::shares_space;
 use quorate_node::os::host_stats::HostStats;
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 /// The space that stays free, in addition to the size of the backup. It is well above the point at which the
 /// node limits its queues. A small disk keeps a quarter of its size instead.
 const RESERVE_BYTES: u64 = 1 << 30;
 
-/// A backup file that refuses to grow into the reserve, if it shares a file system with the node's data.
+/// A backup file that refuses to grow into the reserve, if it shares its free space with the node's data.
 ///
 /// The node's next snapshot can be as large as the backup, so the reserve grows with the file.
 pub(super) struct ReservingFile<'a> {
     file: &'a File,
-    /// The node's data directory, if it is on the file system of `file`.
+    /// The node's data directory, if it shares its free space with `file`.
     data: Option<&'a Path>,
     offset: u64,
 }
@@ -23,8 +23,8 @@ pub(super) struct ReservingFile<'a> {
 impl<'a> ReservingFile<'a> {
     /// `data` is the data directory of the node, if that node runs on this host.
     pub(super) fn new(file: &'a File, data: Option<&'a Path>) -> io::Result<Self> {
-        let device = file.metadata()?.dev();
-        let data = data.filter(|data| data.metadata().is_ok_and(|data| data.dev() == device));
+        let metadata = file.metadata()?;
+        let data = data.filter(|data| metadata.is_file() && shares_space(file, &metadata, data));
         Ok(ReservingFile { file, data, offset: 0 })
     }
 }

@@ -8,6 +8,7 @@ mod progress;
 mod report;
 pub(super) mod restore;
 mod rotation;
+mod shared_space;
 mod stream;
 
 use super::admin::api::Api;
@@ -181,7 +182,8 @@ fn write_to(
     }
     let streaming = || -> Result<Summary, BackupError> {
         // `Stdout` would look for line ends in the backup.
-        let mut stream = Stream::new(File::from(io::stdout().as_fd().try_clone_to_owned()?));
+        let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let mut stream = Stream::new(ReservingFile::new(&stdout, data)?);
         let summary = write(&mut stream)?;
         stream.finish()?;
         Ok(summary)
