@@ -67,16 +67,27 @@ struct ClientState {
 impl Workload {
     /// Creates the subscriptions at node 2, and starts all clients.
     pub fn start(cluster: &Cluster, publishers: &[PublisherSpec], subscribers: &[SubscriberSpec]) -> Self {
+        let nodes = cluster.nodes().map(|node| (node, cluster.address(node))).collect();
+        Workload::start_at(nodes, publishers, subscribers)
+    }
+
+    /// Like [`Workload::start`], with the address of each node. A single node serves all clients.
+    pub fn start_at(
+        nodes: BTreeMap<u8, SocketAddr>,
+        publishers: &[PublisherSpec],
+        subscribers: &[SubscriberSpec],
+    ) -> Self {
+        let subscribe_at = *nodes.get(&2).unwrap_or_else(|| &nodes[&1]);
         let first_nodes = publishers.iter().map(|spec| spec.0).chain(subscribers.iter().map(|spec| spec.0));
         let state = Mutex::new(State {
-            nodes: cluster.nodes().map(|node| (node, cluster.address(node))).collect(),
+            nodes,
             clients: first_nodes.map(|node| ClientState { node, ..ClientState::default() }).collect(),
             ..State::default()
         });
         let (sender, progress) = mpsc::channel();
         let shared = Arc::new(Shared { state, changed: Condvar::new(), progress: sender });
         let subscribe = |(client, &(_, version, name, filter, sources)): (usize, &SubscriberSpec)| {
-            let mut subscriber = NumberedSubscriber::subscribe(cluster.address(2), version, name, &[filter]);
+            let mut subscriber = NumberedSubscriber::subscribe(subscribe_at, version, name, &[filter]);
             let shared = shared.clone();
             let thread = thread::spawn(move || {
                 shared.fail_over(client, |at| subscriber.run(at, sources.len(), || shared.record(client)));

@@ -64,6 +64,8 @@ mod operating;
 #[cfg(full_campaign)]
 mod owners;
 #[cfg(full_campaign)]
+mod power_cuts;
+#[cfg(full_campaign)]
 mod prepared;
 #[cfg(full_campaign)]
 mod protection;

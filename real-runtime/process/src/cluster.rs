@@ -90,6 +90,15 @@ impl Cluster {
         results.into_iter().collect()
     }
 
+    /// Cuts the power of the nodes with these indices at the same moment. They need a
+    /// [modelled disk](Node::add_disk), and can then be started again.
+    ///
+    /// The page cache is lost. A block in a disk's write cache is kept if `survives` returns true for it.
+    pub fn cut_power(&mut self, indices: &[usize], survives: &mut dyn FnMut() -> bool) -> io::Result<()> {
+        indices.iter().try_for_each(|index| self.nodes[*index].power_off(survives))?;
+        indices.iter().try_for_each(|index| self.nodes[*index].power_on())
+    }
+
     /// The process IDs of the started nodes.
     pub fn pids(&self) -> Vec<u32> {
         self.iter().filter_map(Node::pid).collect()

@@ -4,6 +4,8 @@
 //! restarted, and logs to a file. A caller that must follow the output line by line uses the same parts
 //! directly: [`node_config`], [`cluster_table`], [`serve()`] and [`WallClock`].
 //!
+//! On a [modelled disk](Node::add_disk), a node can have slow storage and [lose its power](Cluster::cut_power).
+//!
 //! A [`Process`] owns a child process, and kills it on drop. Its output goes to a file ([`log_to`]), or is
 //! collected in memory ([`Output`]). [`StatusLine`] parses the lines by which a node reports that it is
 //! ready. For event loops, `quorate_node::os::child` adapts a [`Process`] to tokio.
@@ -12,6 +14,7 @@
 
 mod cluster;
 mod cpu_quota;
+mod disk;
 mod node;
 mod output;
 mod process;
@@ -21,6 +24,7 @@ mod wall_clock;
 
 pub use cluster::Cluster;
 pub use cpu_quota::CpuQuota;
+pub use disk::{DiskModel, DiskUsage};
 pub use node::{Node, Stage};
 pub use output::{Output, Stream, WaitError, log_to};
 pub use process::{Process, describe_exit};

@@ -1,5 +1,6 @@
 //! One node of a [`Cluster`](crate::Cluster), across its restarts.
 
+use crate::disk::{Disk, DiskModel, DiskUsage};
 use crate::output::log_to;
 use crate::process::{Process, failed};
 use crate::status_line::StatusLine;
@@ -25,6 +26,7 @@ pub struct Node {
     pub command: Command,
     dir: PathBuf,
     clock: Option<WallClock>,
+    disk: Option<Disk>,
     process: Option<Process>,
     stage: Stage,
     /// The offset in the log file at which the output of the latest process begins.
@@ -44,7 +46,7 @@ pub enum Stage {
 
 impl Node {
     pub(crate) fn new(name: String, command: Command, dir: PathBuf) -> Self {
-        Node { name, command, dir, clock: None, process: None, stage: Stage::Down, log_offset: 0 }
+        Node { name, command, dir, clock: None, disk: None, process: None, stage: Stage::Down, log_offset: 0 }
     }
 
     /// The directory with the node's configuration, data directory and log.
@@ -68,6 +70,34 @@ impl Node {
         let clock = WallClock::new(self.dir.join("clock"))?;
         clock.attach(&mut self.command);
         Ok(self.clock.insert(clock).clone())
+    }
+
+    /// Mounts an empty modelled disk on the data directory, which must not exist yet.
+    pub fn add_disk(&mut self, model: DiskModel) -> io::Result<()> {
+        let disk = Disk::create(&self.dir, &self.data_dir(), model).map_err(|error| {
+            let advice = "run as root on Linux, with FUSE, loop devices and mkfs.ext4";
+            failed(&format!("create the disk of {}", self.name), format!("{error}; {advice}"))
+        })?;
+        self.disk = Some(disk);
+        Ok(())
+    }
+
+    /// The requests to the modelled disk since the previous call or power cut.
+    pub fn take_disk_usage(&self) -> DiskUsage {
+        self.disk.as_ref().map(Disk::take_usage).unwrap_or_default()
+    }
+
+    /// Ends the process and the disk's writes, without waiting.
+    pub(crate) fn power_off(&mut self, survives: &mut dyn FnMut() -> bool) -> io::Result<()> {
+        // The signal comes first, because a disk without power still confirms syncs.
+        self.signal(Signal::KILL)?;
+        self.disk()?.power_off(survives).map_err(|error| self.failed("cut the power of", error))
+    }
+
+    /// Mounts the disk again after [`Node::power_off`].
+    pub(crate) fn power_on(&mut self) -> io::Result<()> {
+        self.kill()?;
+        self.disk()?.power_on().map_err(|error| self.failed("restore the power of", error))
     }
 
     /// A subcommand on the node's machine. The `arguments` are separated by spaces.
@@ -147,6 +177,10 @@ impl Node {
         });
         read.map_err(|error| self.failed("read the log of", error))?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    fn disk(&mut self) -> io::Result<&mut Disk> {
+        self.disk.as_mut().ok_or_else(|| io::Error::other(format!("{} has no modelled disk", self.name)))
     }
 
     fn append_to(&self, file: &str) -> io::Result<File> {
