@@ -34,6 +34,21 @@ fn sensors_are_measured_with_a_latency_budget() {
     assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["Quorate, latency budget of 20 ms"]);
 }
 
+/// `bench --sd-card` fails if a backup does. The last one may still be running at the end.
+#[test]
+#[ignore = "ci/power-cuts runs it: it needs root"]
+fn sensors_are_measured_on_sd_cards() {
+    let rows = rows(&["--sensors", "--sd-card", "--seconds", "60", "--only", "default", "--settle", "0"]);
+    let [_, times, _, read, backups, written, flushes] = &rows[rows.len() - 1][..] else {
+        panic!("{rows:?}")
+    };
+    assert!(backups.starts_with("1, 1, "), "{rows:?}");
+    // The first scrub begins after 30 s, and reads from the card.
+    for (cell, min) in [(times, 3.0), (read, 0.1), (written, 1.0), (flushes, 10.0)] {
+        assert!(cell.split(", ").all(|value| value.parse::<f64>().unwrap() >= min), "{rows:?}");
+    }
+}
+
 /// `bench --export` fails unless each export has the expected number of rows.
 #[test]
 fn exports_are_measured() {

@@ -67,6 +67,13 @@ struct Args {
     /// Also run the sensors against this `quorate` executable, such as an earlier release
     #[arg(long, value_name = "FILE", requires = "sensors")]
     baseline: Option<PathBuf>,
+    /// Length of each round of the sensors
+    #[arg(long, value_name = "SECONDS", requires = "sensors", default_value_t = 4)]
+    #[arg(value_parser = value_parser!(u32).range(1..=86_400))]
+    seconds: u32,
+    /// Give each node of the sensors a modelled SD card, and take backups meanwhile (needs root)
+    #[arg(long, requires = "sensors")]
+    sd_card: bool,
     /// Instead count the system calls of an unbatched durable message (needs strace)
     #[arg(long)]
     syscalls: bool,
@@ -171,6 +178,8 @@ impl Args {
             Args { sensors: true, .. } => Experiment::Sensors {
                 budgets_ms: self.latency_budget_ms.clone(),
                 baseline: self.baseline.clone(),
+                time: Duration::from_secs(self.seconds.into()),
+                has_sd_cards: self.sd_card,
             },
             Args { syscalls: true, .. } => Experiment::SystemCalls,
             Args { scaling: true, .. } => Experiment::Scaling,

@@ -3,7 +3,7 @@
 use super::{failed, failure};
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
-use quorate_process::Cluster;
+use quorate_process::{Cluster, DiskModel};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::ops::{Deref, DerefMut};
 use std::os::unix::fs::MetadataExt as _;
@@ -154,6 +154,14 @@ impl Brokers {
     ) -> Result<(), Failure> {
         self.endpoints.push(address.into());
         self.add_program(name, set_up).map_err(failure)
+    }
+
+    /// Gives each node a modelled disk, if there is a `model`.
+    pub(super) fn with_disks(mut self, model: Option<DiskModel>) -> Result<Self, Failure> {
+        if let Some(model) = model {
+            self.iter_mut().try_for_each(|node| node.add_disk(model)).map_err(failure)?;
+        }
+        Ok(self)
     }
 
     /// Starts all nodes, and waits until they accept connections.

@@ -62,6 +62,10 @@ pub(crate) enum Experiment {
         budgets_ms: Vec<u32>,
         /// Another `quorate` executable to measure, with default settings.
         baseline: Option<PathBuf>,
+        /// The length of each round.
+        time: Duration,
+        /// Whether each node has a modelled SD card.
+        has_sd_cards: bool,
     },
     /// The throughput of three and nine nodes under CPU quotas, with equal load for each node.
     Scaling,
@@ -162,8 +166,9 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
         Experiment::Export(sizes) => export::run(options, sizes),
         Experiment::Durable => runtime.block_on(timed::durable::run(options)),
-        Experiment::Sensors { budgets_ms, baseline } => {
-            runtime.block_on(timed::sensors::run(options, budgets_ms, baseline.as_deref()))
+        Experiment::Sensors { budgets_ms, baseline, time, has_sd_cards } => {
+            let baseline = baseline.as_deref();
+            runtime.block_on(timed::sensors::run(options, budgets_ms, baseline, *time, *has_sd_cards))
         }
         Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
         Experiment::SystemCalls => runtime.block_on(timed::system_calls::run(options)),

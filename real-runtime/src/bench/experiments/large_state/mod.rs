@@ -6,7 +6,7 @@ pub(super) mod backlog;
 pub(super) mod backup;
 mod bystander;
 mod fill;
-mod nodes;
+pub(super) mod nodes;
 mod snapshot_steps;
 pub(super) mod storm;
 

@@ -8,8 +8,11 @@ use quorate_common::error::Failure;
 use quorate_process::Node;
 use std::{fs, io};
 
+/// The option of a node that logs its snapshots.
+pub(crate) const LOG_SNAPSHOTS: &str = "log = { level = 'error,storage=debug', format = 'json' }\n";
+
 /// The snapshot progress of a node.
-pub(super) struct Snapshots {
+pub(crate) struct Snapshots {
     /// The number of snapshots taken since the process started.
     pub(super) taken: usize,
     /// The number of the last write-ahead log record that the latest snapshot covers, whether or
@@ -21,8 +24,7 @@ pub(super) struct Snapshots {
 
 /// Starts `count` nodes that log their snapshots, with a limit on retained messages slightly above `messages`.
 pub(super) fn start(count: usize, messages: usize) -> Result<Brokers, Failure> {
-    let log = "log = { level = 'error,storage=debug', format = 'json' }";
-    let options = format!("{log}\nlimits.retained_messages_max = {}", messages + 1_000);
+    let options = format!("{LOG_SNAPSHOTS}limits.retained_messages_max = {}", messages + 1_000);
     Brokers::quorate(None)?.with_nodes(count, &options)?.start()
 }
 
@@ -34,11 +36,16 @@ pub(super) async fn wait_until_serving(nodes: &Brokers) -> io::Result<()> {
 }
 
 /// The snapshot progress of each node.
-pub(super) fn snapshots(nodes: &Brokers) -> io::Result<Vec<Snapshots>> {
+pub(in crate::experiments) fn snapshots(nodes: &Brokers) -> io::Result<Vec<Snapshots>> {
     nodes.iter().map(Snapshots::of).collect()
 }
 
 impl Snapshots {
+    /// The number of snapshots that have reached the disk since the process started.
+    pub(crate) fn stored(&self) -> usize {
+        self.taken - usize::from(self.stored_upto < self.taken_upto)
+    }
+
     fn of(node: &Node) -> io::Result<Self> {
         let log = node.log()?;
         let events = log.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());

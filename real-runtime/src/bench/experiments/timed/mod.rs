@@ -8,6 +8,7 @@ mod nats;
 mod peers;
 mod rabbitmq;
 pub(super) mod scaling;
+mod sd_card;
 mod security;
 pub(super) mod sensors;
 pub(super) mod system_calls;
@@ -22,6 +23,7 @@ use quorate_loadgen::results::RunResults;
 use quorate_loadgen::round::Sessions;
 use quorate_loadgen::target::Target;
 use quorate_loadgen::{Plan, Speed, Workload, round};
+use quorate_process::DiskModel;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -47,12 +49,14 @@ struct Testbed {
     progress: Progress,
     /// The names of the third-party targets.
     peers: Vec<String>,
+    /// The modelled disk for each node of the replicated peers, in place of the host's disk.
+    disk: Option<DiskModel>,
 }
 
 impl Testbed {
     fn new() -> Result<Self, Failure> {
         let progress = Progress::new().map_err(|error| failed("install the signal handlers", error))?;
-        Ok(Testbed { targets: Vec::new(), processes: Vec::new(), progress, peers: Vec::new() })
+        Ok(Testbed { targets: Vec::new(), processes: Vec::new(), progress, peers: Vec::new(), disk: None })
     }
 
     fn add(&mut self, name: impl Into<String>, nodes: Brokers) {

@@ -2,6 +2,7 @@
 
 use crate::experiments::brokers::{Brokers, free_addresses};
 use quorate_common::error::Failure;
+use quorate_process::DiskModel;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +11,7 @@ const SERVERS: usize = 3;
 
 /// Starts three servers, each with a replica of the MQTT streams. They redeliver after 5 s instead of
 /// 30 s, which is before a round counts a message as lost.
-pub(super) fn start_cluster(program: &Path) -> Result<Brokers, Failure> {
+pub(super) fn start_cluster(program: &Path, disk: Option<DiskModel>) -> Result<Brokers, Failure> {
     let addresses = free_addresses(3 * SERVERS)?;
     let (servers, _) = addresses.as_chunks::<3>();
     let routes: Vec<String> = servers.iter().map(|[.., route]| format!("nats://{route}")).collect();
@@ -33,5 +34,5 @@ mqtt {{ listen: "{mqtt}", stream_replicas: {SERVERS}, max_ack_pending: 1024, ack
             Ok(command)
         })?;
     }
-    processes.start()
+    processes.with_disks(disk)?.start()
 }

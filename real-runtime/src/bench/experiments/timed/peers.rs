@@ -16,7 +16,7 @@ pub(super) async fn add_replicated(testbed: &mut Testbed, options: &Options) -> 
         && let Some(program) = find_or_skip("rabbitmq-server", rabbitmq::INSTALL)
     {
         let version = version(&mut rabbitmq::version_command(&program))?;
-        let nodes = testbed.progress.unless_stopped(rabbitmq::start_cluster(&program)).await;
+        let nodes = testbed.progress.unless_stopped(rabbitmq::start_cluster(&program, testbed.disk)).await;
         testbed.add_peer(
             format!("{RABBITMQ} {version}, three replicas, fsync"),
             nodes.ok_or_else(interrupted)??,
@@ -26,7 +26,7 @@ pub(super) async fn add_replicated(testbed: &mut Testbed, options: &Options) -> 
         && let Some(program) = find_or_skip("nats-server", "on Debian, run `apt-get install nats-server`")
     {
         let name = format!("{NATS} {}, three replicas, no fsync", version(Command::new(&program).arg("-v"))?);
-        testbed.add_peer(name, nats::start_cluster(&program)?);
+        testbed.add_peer(name, nats::start_cluster(&program, testbed.disk)?);
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use broker_core::codec::QoS;
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_loadgen::BenchClient;
+use quorate_process::DiskModel;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
@@ -36,7 +37,7 @@ struct Cluster<'a> {
 }
 
 /// Starts three nodes, and checks that a durable session gets a replica on each.
-pub(super) async fn start_cluster(program: &Path) -> Result<Brokers, Failure> {
+pub(super) async fn start_cluster(program: &Path, disk: Option<DiskModel>) -> Result<Brokers, Failure> {
     let free = free_addresses(2)?;
     let cluster = Cluster {
         program,
@@ -48,7 +49,7 @@ pub(super) async fn start_cluster(program: &Path) -> Result<Brokers, Failure> {
     for host in HOSTS {
         nodes.add_peer("rabbitmq-server", (host, cluster.mqtt_port).into(), |dir| cluster.node(host, dir))?;
     }
-    let nodes = nodes.start()?;
+    let nodes = nodes.with_disks(disk)?.start()?;
     let checked = cluster.check_replicas(&nodes, temp_dir()?.path()).await;
     checked.map_err(|error| failed("confirm RabbitMQ's three replicas", error))?;
     Ok(nodes)
