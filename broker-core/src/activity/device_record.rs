@@ -16,7 +16,7 @@ pub struct DeviceRecord {
     pub login: Login,
     /// When the device last sent anything.
     pub last_seen_ms: u64,
-    /// The last accepted PUBLISH.
+    /// The last accepted PUBLISH, other than the deletion of a retained message.
     pub last_publish: Option<LastPublish>,
     /// The end of the last connection.
     pub last_disconnect: Option<Box<Incident>>,

@@ -159,12 +159,17 @@ impl Devices {
     }
 
     #[inline]
-    pub(super) fn on_publish(&mut self, conn: ConnId, client_id: &str, topic: &Rc<str>, now_ms: u64) {
+    pub(super) fn count_publish(&mut self, conn: ConnId, client_id: &str, now_ms: u64) -> &mut DeviceRecord {
         let own = self.own;
         let device = self.connected(conn, client_id);
         device.dirty_since_ms.get_or_insert(now_ms);
         device.record.part(own).counts.published += 1;
-        match &mut device.record.last_publish {
+        &mut device.record
+    }
+
+    #[inline]
+    pub(super) fn on_publish(&mut self, conn: ConnId, client_id: &str, topic: &Rc<str>, now_ms: u64) {
+        match &mut self.count_publish(conn, client_id, now_ms).last_publish {
             Some(last) => {
                 if now_ms > last.time_ms {
                     last.advance(now_ms);
@@ -287,7 +292,7 @@ impl Devices {
             DropReason::SlowConsumer => Some("it reads too slowly"),
             DropReason::PacketTooLarge => Some("a message exceeded its Maximum Packet Size"),
             DropReason::RetainedFull | DropReason::NoRoom => Some("the broker had no space"),
-            DropReason::Apart => Some("the cluster was partitioned"),
+            DropReason::Apart | DropReason::InTransit => Some("the cluster was partitioned"),
         };
         let own = self.own;
         self.update(client_id, |Device { record, .. }| {

@@ -105,6 +105,15 @@ impl Activity {
         }
     }
 
+    /// Records the deletion of a retained message. It is no reading, so it only counts as a publish of its
+    /// `device`, and changes neither that device's last message nor the topic's records.
+    #[cold]
+    pub(crate) fn on_deletion(&mut self, device: Option<(ConnId, &str)>, now_ms: u64) {
+        if let Some((conn, client_id)) = device {
+            self.devices.count_publish(conn, client_id, now_ms);
+        }
+    }
+
     /// Records a bridge's copy of an old retained message. It makes its topic known, but is no sign of life.
     #[cold]
     pub(crate) fn on_copy(&mut self, topic: &str, payload: &[u8], now_ms: u64) {

@@ -2,6 +2,7 @@
 //! session's acknowledgements.
 
 use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
+use super::remote::sets_bridge_flag;
 use super::subscriptions::Subscriptions;
 use crate::auth::Permissions;
 use crate::codec::packet::Publish;
@@ -94,6 +95,8 @@ impl Incoming {
             Ok(()) => {
                 if let Some(arrival) = copy {
                     self.mark_copy(&mut publish, arrival, ends);
+                } else if may_be_deletion(&publish, ends) {
+                    Resent::Possibly.mark(&mut publish.properties);
                 }
                 self.unacknowledged += usize::from(publish.id.is_some());
                 ends.local.send(&Packet::Publish(publish));
@@ -148,4 +151,11 @@ impl Incoming {
         }
         Ok(())
     }
+}
+
+/// Whether `publish` may have deleted a retained message at the remote broker, although it lacks the RETAIN
+/// flag. An MQTT 3 broker clears that flag, except for a client that it knows as a bridge. \[MQTT-3.3.1-9\]
+fn may_be_deletion(publish: &Publish, ends: &Endpoints<'_>) -> bool {
+    let clears_retain = ends.config.protocol.version() == Version::V3 && !sets_bridge_flag(ends.config);
+    clears_retain && !publish.retain && publish.payload.is_empty()
 }

@@ -23,7 +23,8 @@ const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
 /// Why a retained message from a bridge [counts as old](super::copy_detector).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resent {
-    /// It may be a copy that was delayed. Only the activity records treat it as one.
+    /// It may be a copy that was delayed or, if it is empty, a deletion that has lost its RETAIN flag. Only
+    /// the activity records treat it as one.
     Possibly,
     /// It is a copy of the other broker's retained message.
     Copy,

@@ -1,7 +1,9 @@
 //! Finds broken devices with `quorate devices`, `topics` and `trace`, also after failures of nodes.
 
 use super::{ADMIN, get, start};
-use broker_core::codec::Packet;
+use broker_core::TopicName;
+use broker_core::codec::packet::{Connect, Will};
+use broker_core::codec::{Packet, QoS};
 use serde_json::{Value, json};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -175,6 +177,43 @@ fn a_silence_alert_fires_once_and_another_node_resolves_it() {
     assert!(first.contains("resolved: "), "the new reporter has fired the alert again: {first}");
     nodes.run("topics watch lab/#/x --after 1m --config 3.toml").assert_error(2, "`filter` is invalid");
     nodes.run("topics forget lab/8/# --config 3.toml").assert_error(1, "watched topic");
+}
+
+#[test]
+fn a_deletion_is_no_reading() {
+    let nodes = start(1);
+    let connect = |connect| Client::connect(nodes.address(1), connect);
+    let mut freezer = connect(v3("freezer"));
+    freezer.publish_retained("lab/freezer", "-80");
+    connect(v3("door")).publish("lab/door", "");
+    nodes.succeed("topics watch lab/+ --after 1h --config 1.toml");
+    let records = || {
+        let (device, topics) = (ask(&nodes, 1, "devices show freezer"), ask(&nodes, 1, "topics list lab"));
+        let columns = ["/topic", "/messages", "/value/time_ms", "/value/text"].map(|at| column(&topics, at));
+        let last = &device["last_publish"];
+        json!([
+            columns,
+            last["time_ms"],
+            last["detail"],
+            column(&ask(&nodes, 1, "topics watched"), "/topics")
+        ])
+    };
+    let before = records();
+    assert_eq!(before[3], json!([2]), "an empty message without RETAIN is a reading");
+
+    let mut listener = connect(v3("listener"));
+    listener.subscribe("lab/freezer");
+    assert_eq!(listener.take_message().payload, "-80");
+    nodes.succeed("retained delete lab/freezer --yes --config 1.toml");
+    let topic = TopicName::parse("lab/freezer".into()).expect("valid");
+    let properties = Default::default();
+    let will = Will { qos: QoS::AtLeastOnce, retain: true, topic, payload: "".into(), properties };
+    drop(connect(Connect { will: Some(will), ..v3("operator") }));
+    freezer.publish_retained("lab/freezer", "");
+    freezer.publish_retained("lab/unused", "");
+    (0..3).for_each(|_| assert_eq!(listener.take_message().payload, ""));
+    assert_eq!(records(), before);
+    assert_eq!(ask(&nodes, 1, "devices show freezer")["published"], 3);
 }
 
 #[test]

@@ -136,9 +136,14 @@ impl Client<'_> {
             connected.awaiting_pubrel.insert(packet);
         }
         let mut message = build_message(publish, topic, connected.client_id.clone(), wall);
-        let is_copy = message.retain && Resent::of(&message.properties).is_some();
+        let is_marked = || Resent::of(&message.properties).is_some();
+        let is_copy = message.retain && is_marked();
+        // A bridge marks an empty message whose RETAIN flag the remote broker may have cleared.
+        let may_have_lost_retain = !message.retain && self.conn.is_local_bridge() && is_marked();
+        let is_deletion = message.payload.is_empty() && (message.retain || may_have_lost_retain);
         // The bridges of older versions would forward the marks.
-        if is_copy && self.shared.turn.annotator.level < FeatureLevel::MESSAGE_MARKS {
+        if may_have_lost_retain || (is_copy && self.shared.turn.annotator.level < FeatureLevel::MESSAGE_MARKS)
+        {
             message.properties.subscription_ids.clear();
         }
         self.shared.turn.annotator.on_publish(&mut message, self.conn, wall);
@@ -153,9 +158,12 @@ impl Client<'_> {
             self.shared.turn.stats.on_publish_received(&message, now);
             if let Some((activity, now_ms)) = self.shared.turn.recorder() {
                 let device = self.conn.is_client().then_some((id, &*message.publisher));
-                match is_copy {
-                    true => activity.on_copy(message.topic.as_str(), &message.payload, now_ms),
-                    false => activity.on_publish(device, message.topic.as_str(), &message.payload, now_ms),
+                if is_deletion {
+                    activity.on_deletion(device, now_ms);
+                } else if is_copy {
+                    activity.on_copy(message.topic.as_str(), &message.payload, now_ms);
+                } else {
+                    activity.on_publish(device, message.topic.as_str(), &message.payload, now_ms);
                 }
             }
         }

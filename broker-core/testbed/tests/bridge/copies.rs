@@ -289,3 +289,28 @@ fn a_fetched_copy_is_no_sign_of_life() {
         assert_eq!(silent(&mut bed), [""; 0], "a new message with the same value is a sign of life");
     }
 }
+
+#[test]
+fn a_bridged_deletion_is_no_sign_of_life() {
+    // The protocol, `try_private`, and whether the remote broker then keeps the RETAIN flag.
+    for (protocol, try_private, keeps_retain) in
+        [(Protocol::V5, false, true), (Protocol::V311, true, true), (Protocol::V311, false, false)]
+    {
+        let incoming = vec![rule("lab/#", "", "")];
+        let bridge = BridgeConfig { protocol, try_private, outgoing: Vec::new(), incoming, ..config() };
+        let mut bed = Testbed::with(SINGLE, |config| config.bridges.push(bridge));
+        Diagnostics::of(bed.node_mut(1)).expect("a node").record_activity(1, TABLE_BYTES_MAX);
+        let listener = bed.connect_with(clean("listener"));
+        bed.subscribe(listener, STATE);
+        let mut mosquitto = Mosquitto { remote: bed.accept(connack(false)), value: "-80".to_owned() };
+        mosquitto.serve(&mut bed, 3);
+        let mut value_after = |retain| {
+            bed.remote_send(mosquitto.remote, &Packet::Publish(Publish { retain, ..message(STATE, "") }));
+            mosquitto.serve(&mut bed, 1);
+            activity(&mut bed).topics.get(STATE).expect("a record").value.clone()
+        };
+        assert_eq!(value_after(keeps_retain), b"-80");
+        assert_eq!(value_after(false).is_empty(), keeps_retain, "an empty heartbeat is a reading");
+        assert_eq!(bed.drain_payloads(listener), ["-80", "", ""]);
+    }
+}

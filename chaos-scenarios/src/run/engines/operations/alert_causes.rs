@@ -115,10 +115,14 @@ pub(super) fn sample(world: &World) -> Vec<(String, Cause)> {
     for (topic, (latest, acknowledged)) in &traffic.topics {
         // The last messages at a lost node may not have been copied.
         let unknown_ms = if world.stable_ms() < SETTLE_MS + SILENCE_MS { 6_000 } else { 500 };
+        // Without a retained message, a node that has restarted may have no trace of the topic.
+        let knows_topic = |node: &usize| {
+            !traffic.cleared.contains(topic) || topology.hosts[*node].started_at < *acknowledged
+        };
         add(
             &format!("topic_silent {topic}"),
             now + unknown_ms >= acknowledged + SILENCE_MS,
-            now > latest + SILENCE_MS && !serving.is_empty(),
+            now > latest + SILENCE_MS && serving.iter().any(knows_topic),
         );
     }
     add(

@@ -174,13 +174,13 @@ impl Connection {
 
     /// Whether the message is authorized. `None` after any other failure.
     pub(super) async fn publish(&mut self, world: &World, topic: &str, retain: bool) -> Option<bool> {
+        self.send(world, Publish { retain, ..Publish::new(topic, world.now().to_string()) }).await
+    }
+
+    /// Like [`Self::publish`], for any message. It is sent with QoS 1.
+    pub(super) async fn send(&mut self, world: &World, message: Publish) -> Option<bool> {
         world.log.borrow_mut().published += 1;
-        let publish = Publish {
-            qos: QoS::AtLeastOnce,
-            id: PacketId::new(1),
-            retain,
-            ..Publish::new(topic, world.now().to_string())
-        };
+        let publish = Publish { qos: QoS::AtLeastOnce, id: PacketId::new(1), ..message };
         let Packet::PubAck(ack) = self.request(Packet::Publish(publish)).await? else { return None };
         is_authorized(ack.reason)
     }

@@ -4,6 +4,7 @@ use super::cases::Case;
 use super::client::{Connection, get, items, login};
 use super::topology::MQTT_PORT;
 use super::world::{Probe, World, pause};
+use broker_core::codec::packet::Publish;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -71,6 +72,7 @@ async fn sensor(world: Rc<World>, devices: Devices, number: usize) {
             }
             update(&|device| device.acknowledged += 1);
             world.traffic.borrow_mut().topics.insert(topic.clone(), (world.now(), sent_at));
+            world.traffic.borrow_mut().cleared.remove(&topic);
             pause(2_000).await;
         }
         update(&|device| device.closed_at = Some(world.now()));
@@ -79,9 +81,26 @@ async fn sensor(world: Rc<World>, devices: Devices, number: usize) {
         if number > 0 && world.one_in(2) {
             let end = world.now() + world.between(3_000, 60_000);
             world.note(&format!("{topic} pauses"));
-            while world.now() < end && world.continues_after(500, 500).await {}
+            let has_deletions = world.one_in(2);
+            while world.now() < end && world.continues_after(500, 500).await {
+                if has_deletions && world.one_in(8) {
+                    delete_retained(&world, &topic).await;
+                }
+            }
         }
     }
+}
+
+/// Deletes the stale value of a silent sensor. That is no reading, so the cause of its alert remains.
+async fn delete_retained(world: &World, topic: &str) {
+    let connect = login("cleanup", "device", 0);
+    let Ok(mut connection) = Connection::open(world, world.any_node(), MQTT_PORT, connect).await else {
+        return;
+    };
+    world.note(&format!("the retained message of {topic} is deleted"));
+    world.traffic.borrow_mut().cleared.insert(topic.to_owned());
+    connection.send(world, Publish { retain: true, ..Publish::new(topic, String::new()) }).await;
+    connection.close().await;
 }
 
 async fn check_records(world: Rc<World>, devices: Devices) {

@@ -9,7 +9,7 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use chaos_checkers::checkers::Violation;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -40,6 +40,8 @@ pub(super) struct Traffic {
     /// When the last message on each watched topic can have arrived, and when the last acknowledged one was
     /// sent.
     pub(super) topics: BTreeMap<String, (u64, u64)>,
+    /// The watched topics whose retained message may be deleted.
+    pub(super) cleared: BTreeSet<String>,
     /// The node and the time of each failed login, and whether the client saw it refused for its credentials.
     pub(super) failed_logins: Vec<(usize, u64, bool)>,
     /// The number of logins that have begun, and that have ended, at each node.
