@@ -89,6 +89,7 @@ pub mod raft {
 
 /// The driver's interface to message segments.
 pub mod backlog {
+    pub use crate::architecture::segment_files::{SegmentFile, SegmentFiles};
     pub use crate::base::backlog_policy::{BacklogOptions, BacklogPolicy, Overflow};
     pub use crate::wal::message_files::{Extent, SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
 }

@@ -14,6 +14,7 @@ mod logins;
 mod permissions;
 mod process;
 mod protection;
+mod segment_audit;
 mod segment_io;
 mod trace;
 

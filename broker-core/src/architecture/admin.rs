@@ -1,5 +1,6 @@
 //! The primitives from which a node builds its administrative commands.
 
+use super::segment_files::SegmentStore;
 use crate::admin::backup::{Chunk, ExportRequest};
 use crate::admin::{AdminError, ReadBarrier, Settings, SettingsChange};
 use crate::base::ids::{NodeId, ShardId};
@@ -34,7 +35,7 @@ pub enum Response {
 pub type Responses = Vec<(u64, Result<Response, AdminError>)>;
 
 /// The administrative operations that each architecture implements in its own way.
-pub trait AdminBackend {
+pub trait AdminBackend: SegmentStore {
     /// This node's copy of the replicated settings.
     fn settings(&self) -> &Settings;
     /// The mapping of topics and sessions to shards.

@@ -16,7 +16,7 @@ pub mod federated;
 pub(crate) mod inspect;
 mod local_retained;
 pub mod ownership;
-mod segment_files;
+pub(crate) mod segment_files;
 mod snapshot_encoder;
 mod snapshot_policy;
 mod startup_clock;

@@ -1,6 +1,11 @@
 //! Keeps a node's segment files in step with its shards: writes, reads, scrubs and deletes them.
 //! See `docs/internals/backlog.md`.
 
+mod check;
+
+pub use check::SegmentFile;
+pub(crate) use check::SegmentStore;
+
 use crate::base::backlog_policy::{BacklogPolicy, Headroom};
 use crate::base::ids::{Incarnation, Lsn, Offset, ShardId, Term};
 use crate::base::time::{Duration, Instant};
@@ -11,6 +16,7 @@ use crate::shard::backlog::segment::Segment;
 use crate::shard::backlog::segments::Segments;
 use crate::wal::message_files::{Extent, SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
 use bytes::Bytes;
+use check::Check;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -54,8 +60,9 @@ struct FileState {
     garbage_at: Option<Lsn>,
 }
 
+/// The files of queued messages of all shards on a node.
 #[derive(Default)]
-pub(super) struct SegmentFiles {
+pub struct SegmentFiles {
     pub(super) port: SegmentPort,
     /// The files that are on disk, or should be.
     files: BTreeMap<SegmentId, FileState>,
@@ -73,6 +80,7 @@ pub(super) struct SegmentFiles {
     proposed: BTreeMap<ShardId, (Term, BacklogPolicy)>,
     /// For each shard, the assignment epoch of its last verification, and the files that are still unread.
     verifications: BTreeMap<ShardId, (u64, Vec<SegmentId>)>,
+    check: Check,
     sweep_cursor: Option<SegmentId>,
     scrub_cursor: Option<SegmentId>,
     damaged_cursor: Option<SegmentId>,
@@ -105,9 +113,9 @@ impl SegmentFiles {
         self.damaged.keys().copied()
     }
 
-    /// Whether there is no completion to handle, and no sweep is due.
+    /// Whether there is no completion to handle, and neither a sweep nor a check is due.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
-        self.port.completions.is_empty() && now < self.sweep_at
+        self.port.completions.is_empty() && now < self.sweep_at && !self.check.is_due()
     }
 
     /// When the next sweep is needed, even if the node is idle.
@@ -120,7 +128,7 @@ impl SegmentFiles {
         self.sweep_at
     }
 
-    /// Handles the driver's completions. Returns the outcomes of reading whole files.
+    /// Handles the driver's completions, and continues a check. Returns the outcomes of reading whole files.
     pub(super) fn complete(&mut self, turn: &mut Turn) -> Vec<(SegmentId, Option<Bytes>)> {
         self.pages.clear();
         let mut whole_files = Vec::new();
@@ -143,12 +151,14 @@ impl SegmentFiles {
                         continue;
                     }
                     if bytes.is_some() {
+                        self.recheck_if_restored(extent.segment);
                         self.on_intact(extent.segment, turn);
                     }
                     whole_files.push((extent.segment, bytes));
                 }
             }
         }
+        self.advance_check();
         whole_files
     }
 
@@ -401,6 +411,7 @@ impl SegmentFiles {
         let id = extent.segment;
         self.unreadable.insert(extent);
         if self.files.contains_key(&id) && self.damaged.insert(id, true) != Some(true) {
+            self.check.on_damage();
             turn.event(Event::SegmentDamaged { file: id.file_name(), reason });
         }
     }

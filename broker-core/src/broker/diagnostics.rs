@@ -1,8 +1,10 @@
-//! The driver's interface to the activity records, the presence topics and the detailed trace.
+//! The driver's interface to the activity records, the presence topics, the detailed trace and the checks of
+//! segment files.
 
 use super::Node;
 use crate::activity::{Activity, ClusterClock};
 use crate::api::Broker;
+use crate::architecture::segment_files::SegmentFiles;
 use crate::base::ids::ConnId;
 use crate::event::ClientIdentity;
 use crate::view::trace::TraceEntries;
@@ -28,6 +30,11 @@ impl<'n> Diagnostics<'n> {
     /// The records, if the node keeps them.
     pub fn activity(self) -> Option<&'n mut Activity> {
         self.0.gateway.turn().activity.as_deref_mut()
+    }
+
+    /// The files of queued messages, if the architecture keeps any.
+    pub fn segment_files(self) -> Option<&'n mut SegmentFiles> {
+        Some(self.0.routing.admin_mut()?.segment_files())
     }
 
     /// Sets whether the node publishes connects and disconnects.

@@ -1,6 +1,7 @@
 //! Queues in message segments: their limits, files, damage and transfer.
 
 mod budget;
+mod check;
 mod expiry;
 mod new_leader;
 

@@ -9,6 +9,7 @@ use super::health::HealthSampler;
 use super::logins::Logins;
 use super::permissions::Permissions;
 use super::protection::Protection;
+use super::segment_audit::SegmentAudit;
 use super::segment_io::SegmentIo;
 use super::trace::{trace_event, trace_input};
 use crate::backup::Response;
@@ -57,6 +58,7 @@ pub(crate) struct Process {
     /// The snapshot that is being written.
     snapshot: Option<Snapshot>,
     segment_io: SegmentIo,
+    segment_audit: SegmentAudit,
     /// The credentials that are being verified.
     authenticating: BTreeMap<ConnId, Credentials>,
     enhanced_auth: EnhancedAuth,
@@ -139,6 +141,7 @@ impl Process {
                 wal.recover_message_segments().map_err(wal_error)?,
             );
         }
+        let segment_audit = SegmentAudit::start(cx, &mut *broker);
         if let Some(port) = BridgePort::of(&mut *broker) {
             port.configure(Vec::new(), wal.data_id());
         }
@@ -166,6 +169,7 @@ impl Process {
             commit: GroupCommit::default(),
             snapshot: None,
             segment_io: SegmentIo::default(),
+            segment_audit,
             authenticating: BTreeMap::new(),
             enhanced_auth: EnhancedAuth::default(),
             permissions: Permissions::default(),
@@ -388,6 +392,7 @@ impl Process {
             self.admin.collect(&mut *self.broker);
         })?;
         cx.monitor.on_turn(cx.context, cx.spec.node, &*self.broker, &self.outputs, self.wal.durable_lsn());
+        self.segment_audit.on_turn(cx, &mut *self.broker, &self.outputs);
         if let Some(pacer) = &mut self.pacer {
             self.next_turn_at = cx.now() + pacer.on_turn(now, &mut *self.broker, &self.outputs);
         }

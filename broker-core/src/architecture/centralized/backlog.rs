@@ -3,7 +3,7 @@
 use super::{ALIVE_PERIOD, Centralized, SHARD, Ticket};
 use crate::api::{Output, Snapshot};
 use crate::architecture::backlog_budget::NodeBacklog;
-use crate::architecture::segment_files::Usage;
+use crate::architecture::segment_files::{SegmentFiles, SegmentStore, Usage};
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
@@ -14,6 +14,12 @@ use crate::shard::Op;
 use crate::shard::backlog::BacklogOp;
 use crate::view::health::BacklogUsage;
 use bytes::Bytes;
+
+impl SegmentStore for Centralized {
+    fn segment_files(&mut self) -> &mut SegmentFiles {
+        &mut self.segment_files
+    }
+}
 
 impl Centralized {
     /// Handles segment file I/O and compaction. Returns true if the event-loop turn has more work.

@@ -123,6 +123,7 @@ impl Ownership {
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
             problems,
             full_disks: self.disks.full_members(self.node).into_iter().filter(is_reachable).collect_btree(),
+            incomplete_copies: self.is_incomplete_copy().then_some(self.node).into_iter().collect_btree(),
             closed: closed.map(str::to_owned),
             is_catching_up: self.is_catching_up(),
             backlog: self.backlog.usage(),

@@ -55,6 +55,11 @@ pub struct Health {
     /// The reachable members whose disks are full. They lead no shard if another member can, but still accept
     /// subscribers that drain their queues, so they have no [`Problem`].
     pub full_disks: BTreeSet<NodeId>,
+    /// The members that have lost files of queued messages, until they have checked all files and repaired the
+    /// damaged ones. They serve clients, so they have no [`Problem`], but they do not count towards the failure
+    /// tolerance. A member reports only itself.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub incomplete_copies: BTreeSet<NodeId>,
     /// Why the reporting node deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
     /// Whether the reporting node has yet to catch up with the leaders after its start. It accepts clients,
@@ -162,6 +167,7 @@ impl Health {
             && self.unreachable().next().is_none()
             && !self.meta().is_some_and(GroupHealth::is_leaderless)
             && self.full_disks.is_empty()
+            && self.incomplete_copies.is_empty()
             && !self.is_short_of_memory
     }
 
@@ -210,14 +216,15 @@ impl Health {
         self.shards().filter(|shard| shard.state == GroupState::NoQuorum).count()
     }
 
-    /// The failure tolerance of the weakest group, including the meta group. A voter with a problem
-    /// counts as failed. `None` without quorum replication, or while the voters are unknown.
+    /// The failure tolerance of the weakest group, including the meta group. A voter with a problem or an
+    /// incomplete copy counts as failed. `None` without quorum replication, or while the voters are unknown.
     pub fn tolerance(&self) -> Option<Tolerance> {
         if self.groups.iter().any(|group| group.voters.is_empty()) {
             return None;
         }
+        let is_intact = |voter| !self.is_broken(voter) && !self.incomplete_copies.contains(&voter);
         let now = |group: &GroupHealth| {
-            group.spare_voters(|voter| group.reachable.contains(&voter) && !self.is_broken(voter))
+            group.spare_voters(|voter| group.reachable.contains(&voter) && is_intact(voter))
         };
         Some(Tolerance {
             configured: self.groups.iter().map(|group| group.spare_voters(|_| true)).min()?.unwrap_or(0),
@@ -251,6 +258,8 @@ impl Health {
         merged.problems = problems(observations);
         merged.full_disks =
             observations.iter().flat_map(|one| one.full_disks.iter().copied()).collect_btree();
+        merged.incomplete_copies =
+            observations.iter().flat_map(|one| one.incomplete_copies.iter().copied()).collect_btree();
         let mut trusted: Vec<&Health> =
             observations.iter().filter(|one| !merged.is_broken(one.node)).collect();
         if trusted.is_empty() {

@@ -35,6 +35,14 @@ fn logged(events: &[Event]) -> HealthLog {
 }
 
 #[test]
+fn incomplete_copy_lowers_the_merged_tolerance_but_stays_ready() {
+    let damaged = Health { incomplete_copies: [NodeId(3)].into(), ..observed(3, 3, &[1, 2], Some(1)) };
+    assert_eq!((damaged.why_unready(), damaged.is_green()), (None, false));
+    let merged = Health::merge(&[observed(1, 3, &[2, 3], Some(1)), damaged]);
+    assert_eq!(tolerated(&merged), Some((1, 0)));
+}
+
+#[test]
 fn tolerance_is_that_of_the_weakest_group() {
     for (count, linked, expected) in [
         (1, &[][..], (0, 0)),

@@ -256,7 +256,9 @@ impl<'a> Truth<'a> {
             let (center, actual) = led.unwrap_or((node, group));
             let group = if self.cannot_know_voters(node, actual) { group } else { actual };
             configured = configured.min(survived_failures(group, |_| true));
-            now = now.min(survived_failures(group, |voter| self.is_linked(center, voter)));
+            // The state monitor compares `incomplete_copies` with the files on disk.
+            let works = |voter| self.is_linked(center, voter) && !report.incomplete_copies.contains(&voter);
+            now = now.min(survived_failures(group, works));
         }
         if report.shards_without_leader() != leaderless || (leaderless > 0 && report.why_unready().is_none())
         {

@@ -30,7 +30,7 @@ pub(super) struct RuleInput {
     pub(super) quota_refusals: u64,
     /// The damaged snapshots that a recent startup has skipped.
     pub(super) damaged_snapshots: Vec<String>,
-    /// The number of files with queued messages that cannot be read.
+    /// The number of damaged files of queued messages that were found since the node last had all its files.
     pub(super) damaged_segments: usize,
     /// The files and security settings in which the members differ.
     pub(super) member_differences: Vec<String>,
@@ -158,6 +158,11 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             input.damaged_segments
         );
         add("segment_damaged", here(), text, Duration::ZERO, Scope::Node);
+    } else if health.incomplete_copies.contains(&own) {
+        // A replica that has just received a snapshot may briefly refer to obsolete files.
+        let text = "files of queued messages are missing, and have yet to be fetched from another member; check \
+                    the disk, and see docs/guide/backlog.md";
+        add("segment_damaged", here(), text.to_owned(), OUTAGE_ALERT_DELAY, Scope::Node);
     }
     for BridgeStatus { name, state, address, .. } in &input.bridges {
         // The error itself may quote the remote broker, whose text must not reach a chat service.
@@ -417,6 +422,7 @@ mod tests {
             ),
             ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
             ("segment_damaged", RuleInput { damaged_segments: 1, ..healthy() }),
+            ("segment_damaged", observing(json!({ "incomplete_copies": [1] }))),
             ("settings_differ", RuleInput { member_differences: vec!["rules".into()], ..healthy() }),
             ("disk_nearly_full", observing(json!({ "full_disks": [1] }))),
             ("clients_refused", RuleInput { quota_refusals: 1, ..healthy() }),

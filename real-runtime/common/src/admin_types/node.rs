@@ -46,6 +46,12 @@ pub struct Report {
     /// Whether the node has yet to catch up with the leaders after its start. Absent if false.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
+    /// Whether the member has lost files of queued messages, and has yet to check or repair some. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_damaged_backlog: bool,
+    /// Whether the node is checking its files of queued messages. Absent if false.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_checking_backlog: bool,
     /// The URLs of the node's monitoring listeners. A host may be a wildcard address, such as `0.0.0.0`.
     pub dashboards: Vec<String>,
     /// The URLs of the node's client listeners. A host may be a wildcard address. Older versions report none.

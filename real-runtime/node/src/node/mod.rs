@@ -35,6 +35,8 @@ mod read_budget;
 mod read_buffer;
 mod revocation;
 pub mod run;
+#[doc(hidden)]
+pub mod segment_monitor;
 mod settings;
 mod turn;
 
@@ -133,6 +135,8 @@ pub struct Node<S> {
     /// Authentication requests of the current turn, which the turn task starts afterwards.
     pending_auth: Vec<(ConnId, Credentials)>,
     inspect_state: InspectState,
+    /// Set if the [segment files](segment_monitor) are monitored.
+    segment_comparisons: Option<segment_monitor::Requests>,
 }
 
 impl<S: Stream> Node<S> {
@@ -172,6 +176,7 @@ impl<S: Stream> Node<S> {
             parking: ParkingState::default(),
             pending_auth: Vec::new(),
             inspect_state: InspectState::default(),
+            segment_comparisons: None,
         };
         Rc::new_cyclic(|weak_self| RefCell::new(node(weak_self)))
     }
@@ -352,6 +357,10 @@ impl<S: Stream> Node<S> {
         let now = self.clock.now();
         if self.storage.take_snapshot_request() {
             self.broker.request_snapshot();
+            // The cause of damage to the log may have damaged the other files too.
+            if let Some(files) = self.segment_files() {
+                files.check_all();
+            }
             self.is_turn_scheduled = true;
         }
         let has_reported = self.exchange_segments() | self.report_disk_space(now);

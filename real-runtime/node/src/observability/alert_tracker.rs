@@ -42,7 +42,8 @@ pub trait AlertHost {
     /// The files and security settings in which the members differ.
     fn member_differences(&self) -> Vec<String>;
 
-    /// The number of files with queued messages that cannot be read.
+    /// The number of damaged files of queued messages that were found since the node last had all its files.
+    /// Each damage is returned at least once.
     fn damaged_segments(&mut self) -> usize;
 
     /// The clients that are stuck on a message in a shard that this node leads.

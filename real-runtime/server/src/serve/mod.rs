@@ -39,7 +39,9 @@ use quorate_common::secret::Secret;
 use quorate_node::access::users;
 use quorate_node::node::member_calls::HandlersGuard;
 use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal};
-use quorate_node::node::{JoinBundleSource, Membership, Node, SharedNode, memory_monitor, pacing};
+use quorate_node::node::{
+    JoinBundleSource, Membership, Node, SharedNode, memory_monitor, pacing, segment_monitor,
+};
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::observability::audit::Audit;
 use quorate_node::observability::log;
@@ -390,6 +392,7 @@ fn attach_to_process(
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
+    segment_monitor::start(node, config.data.clone());
     lines.iter().try_for_each(|line| print_line(line))?;
     output::flush()?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });

@@ -11,7 +11,7 @@ use broker_core::ids::NodeId;
 use broker_core::view::health::GroupState;
 use clap::{Args, value_parser};
 use hyper::Method;
-use quorate_common::admin_types::cluster::{Cluster, Shard};
+use quorate_common::admin_types::cluster::{Cluster, Node, Shard};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use std::thread;
@@ -110,6 +110,10 @@ fn member_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
             "has not caught up"
         } else if let Some(obstacle) = obstacle {
             &format!("would not return from a restart: {}", plain(obstacle))
+        } else if has_damaged_backlog(other) {
+            "has lost files of queued messages, and has not repaired them all; see docs/guide/backlog.md"
+        } else if other.report.as_ref().is_some_and(|report| report.is_checking_backlog) {
+            "is checking its files of queued messages"
         } else {
             continue;
         };
@@ -149,8 +153,13 @@ fn replication_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
         ));
     }
     // The tolerance also covers the meta group and joint configurations. It already excludes a failed `node`.
-    let is_counted = cluster.nodes.iter().any(|member| member.node == node && member.is_healthy());
+    let is_intact = |member: &Node| member.is_healthy() && !has_damaged_backlog(member);
+    let is_counted = cluster.nodes.iter().any(|member| member.node == node && is_intact(member));
     (is_counted && tolerance.now == 0).then(|| "the cluster tolerates no further node failure".to_owned())
+}
+
+fn has_damaged_backlog(member: &Node) -> bool {
+    member.report.as_ref().is_some_and(|report| report.has_damaged_backlog)
 }
 
 fn has_replica(shard: &Shard, node: u32) -> bool {
@@ -185,6 +194,7 @@ mod tests {
         assert_eq!(obstacle("/shards/0/replicas/0/behind", json!(9_000)), None);
         assert_eq!(obstacle("/health/missing_links", json!([[1, 2]])), None);
         assert_eq!(obstacle("/health/full_disks", json!([1])), None);
+        assert_eq!(obstacle("/nodes/0/report", json!({ "is_checking_backlog": true })), None);
     }
 
     #[test]
@@ -198,6 +208,8 @@ mod tests {
                 "node 2 would not return from a restart: rot",
             ),
             ("/nodes/1/report", json!({ "is_catching_up": true }), "node 2 has not caught up"),
+            ("/nodes/1/report", json!({ "has_damaged_backlog": true }), "node 2 has lost files"),
+            ("/nodes/1/report", json!({ "is_checking_backlog": true }), "node 2 is checking its files"),
             ("/nodes/1/is_broken", json!(true), "node 2 cannot serve"),
             ("/shards/0/replicas/2/node", json!(4), "node 4 cannot be reached"),
             ("/shards/0/replicas/2/behind", json!(9_000), "node 3 has not caught up"),

@@ -6,7 +6,7 @@ use super::Ownership;
 use super::replica::ShardReplica;
 use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
 use crate::architecture::expiry_search::ExpirySearch;
-use crate::architecture::segment_files::{SegmentFiles, Usage};
+use crate::architecture::segment_files::{SegmentFiles, SegmentStore, Usage};
 use crate::base::backlog_policy::Headroom;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ShardId;
@@ -32,7 +32,25 @@ impl Backlog {
     }
 }
 
+impl SegmentStore for Ownership {
+    fn segment_files(&mut self) -> &mut SegmentFiles {
+        &mut self.backlog.files
+    }
+}
+
 impl Ownership {
+    /// Whether this node may lack queued messages that its replicas should have.
+    pub(super) fn is_incomplete_copy(&self) -> bool {
+        let Backlog { files, transfers, .. } = &self.backlog;
+        let is_needed = |id: SegmentId| {
+            let replica = self.replicas.get(id.shard);
+            replica.is_some_and(|replica| replica.state.segments().get(id).is_some())
+                && !transfers.is_obsolete(id)
+        };
+        // Until it has caught up, a restarted replica may refer to files that it has deleted as obsolete.
+        files.has_damage() || (!self.is_catching_up() && files.damaged().any(is_needed))
+    }
+
     /// Handles segment file I/O and transfers. Returns true if the event-loop turn has more work.
     pub(super) fn advance_segments(&mut self, turn: &mut Turn) -> bool {
         // The replicas have not been restored yet, so all files would look like garbage.

@@ -62,6 +62,11 @@ impl SegmentTransfers {
         !self.downloads.is_empty()
     }
 
+    /// Whether a peer with a newer state has reported that the segment is no longer needed.
+    pub(super) fn is_obsolete(&self, id: SegmentId) -> bool {
+        self.downloads.get(&id.shard).is_some_and(|download| download.obsolete.contains(&id))
+    }
+
     pub(super) fn on_file_read(&mut self, id: SegmentId, bytes: Option<&Bytes>, out: &mut Frames) {
         for to in self.uploads.remove(&id).into_iter().flatten() {
             let frame = bytes.map_or_else(|| damaged_copy(id), |bytes| SegmentFrame::File(id, bytes.clone()));

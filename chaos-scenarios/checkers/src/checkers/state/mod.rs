@@ -51,7 +51,7 @@ pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
 pub(super) const STATE_CONSISTENT: Checker = Checker {
     number: FIRST + 2,
     name: "StateConsistent",
-    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, a quorum confirms each unlogged publish, no replica reports a live message segment as obsolete, no node loses track of a proposal, a push, a subscription, a timer, a snapshot transfer or a vote request, and a gateway and a leader with no frame in transit agree on requests, queues, connections and takeovers",
+    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, a quorum confirms each unlogged publish, no replica reports a live message segment as obsolete, no member counts as a complete copy with a segment that was damaged before its start or its last report of damage, no node loses track of a proposal, a push, a subscription, a timer, a snapshot transfer or a vote request, and a gateway and a leader with no frame in transit agree on requests, queues, connections and takeovers",
     clause: "ours",
     check: |model| finding(model, StateInvariant::StateConsistent),
 };

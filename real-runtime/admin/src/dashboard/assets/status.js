@@ -36,6 +36,11 @@ export function describeStatus(response) {
     return status("bad", downs(down), left, elects && `${elects}.`, ...others);
   }
   if (noLinks) return status("bad", noLinks, elects && `${elects}.`, meta);
+  const damaged = nodes.filter(node => node.report?.has_damaged_backlog).map(({ node }) => node);
+  if (damaged.length) {
+    const where = `${damaged.length > 1 ? "nodes" : "node"} ${listed(damaged)}`;
+    return status("warn", `Files of queued messages are damaged on ${where}`, elects && `${elects}.`, meta);
+  }
   if (electing) return status("warn", elects, "Their clients wait until a leader is elected.", meta);
   if (aside.length) return status("warn", isAside.replace(/\.$/, ""), shards.length && allHaveQuorum(shards));
   if (nodes.length === 1)

@@ -4,7 +4,7 @@
 pub mod request;
 mod trace_buffers;
 
-use super::{Node, SharedNode};
+use super::{Node, SharedNode, segment_monitor};
 use crate::access::definitions::{self, Effective};
 use crate::access::monitoring;
 use crate::observability::alert_history::AlertHistory;
@@ -19,6 +19,7 @@ use crate::util::clock;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{Activity, Diagnostics, Silence, TraceEntries};
 use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::backlog::SegmentFiles;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{ListQuery, SessionView, ShardStats, ShardView, TraceFilter, View};
@@ -140,7 +141,8 @@ impl<S: Stream> Node<S> {
         health
     }
 
-    /// Like [`Self::inspect`], after a read barrier if the request lists sessions or subscriptions.
+    /// Like [`Self::inspect`], after a read barrier if the request lists sessions or subscriptions, and after
+    /// a comparison of the segment files if it asks for the node's status.
     ///
     /// # Errors
     /// See [`Self::inspect`].
@@ -151,6 +153,8 @@ impl<S: Stream> Node<S> {
     ) -> Result<Value, RequestError> {
         if matches!(request, ApiRequest::Sessions(_) | ApiRequest::Topics(_)) {
             Self::await_read_barrier(shared).await;
+        } else if matches!(request, ApiRequest::Node) {
+            segment_monitor::await_comparison(shared).await;
         }
         shared.borrow_mut().inspect(request)
     }
@@ -178,7 +182,8 @@ impl<S: Stream> Node<S> {
         })
     }
 
-    fn status(&self) -> NodeStatus<ShardView> {
+    fn status(&mut self) -> NodeStatus<ShardView> {
+        let health = self.health();
         let NodeMetrics { view, fsync_latency, host, uptime_s } = self.metrics();
         let led = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
         let sum = |number: fn(&ShardStats) -> u64| led().map(number).sum::<u64>();
@@ -205,7 +210,9 @@ impl<S: Stream> Node<S> {
             disk_free_bytes: host.disk_free_bytes,
             disk_total_bytes: host.disk_total_bytes,
             disk_used_bytes: host.disk_used_bytes,
-            is_catching_up: self.health().is_catching_up,
+            is_catching_up: health.is_catching_up,
+            has_damaged_backlog: !health.incomplete_copies.is_empty(),
+            is_checking_backlog: self.segment_files().is_some_and(|files| files.is_checking()),
             dashboards: self.inspect_state.dashboards.clone(),
             listeners: self.inspect_state.listeners.clone(),
             // The host state is a few seconds old, and `safe-to-stop` must see a file that was just deleted.
@@ -215,7 +222,7 @@ impl<S: Stream> Node<S> {
         NodeStatus {
             report: Some(report.into()),
             shards: view.shards,
-            health: Some(self.health()),
+            health: Some(health),
             alerts: self.active_alerts(),
         }
     }
@@ -283,7 +290,7 @@ impl<S: Stream> AlertHost for Node<S> {
     }
 
     fn damaged_segments(&mut self) -> usize {
-        self.broker.segment_port().map_or(0, |port| port.damaged_files)
+        self.segment_files().map_or(0, SegmentFiles::poll_damage)
     }
 
     fn storage_state(&self) -> (broker_core::view::Latency, std::collections::BTreeMap<String, String>) {
