@@ -390,10 +390,18 @@ pub enum DropReason {
     /// A QoS 0 message was published during a network partition, at a federated node that is
     /// configured to refuse publishes then.
     Apart,
+    /// A QoS 0 message could not pass between members in order: its shard had lost its leader, or a
+    /// message of its publisher's next connection had overtaken it.
+    InTransit,
 }
 
 impl DropReason {
-    /// All drop reasons.
+    /// Iterates over all drop reasons.
+    pub fn all() -> impl Iterator<Item = DropReason> {
+        DropReason::ALL.into_iter().chain([DropReason::InTransit])
+    }
+
+    /// The drop reasons of version 0.1.0. [`DropReason::all`] also has the later ones.
     pub const ALL: [DropReason; 9] = [
         DropReason::Expired,
         DropReason::QueueFull,
@@ -418,6 +426,7 @@ impl DropReason {
             DropReason::RetainedFull => "retained_full",
             DropReason::NoRoom => "no_room",
             DropReason::Apart => "apart",
+            DropReason::InTransit => "in_transit",
         }
     }
 }

@@ -135,6 +135,10 @@ impl FeatureLevel {
     /// Shards publish the presence events, and record the messages on which sessions are stuck.
     pub(crate) const CONNECTION_REPORTS: FeatureLevel = FeatureLevel::FIFTH;
 
+    /// A leader delivers the QoS 0 messages in flight before it transfers its leadership.
+    pub(crate) const DRAINED_TRANSFERS: FeatureLevel = FeatureLevel::SIXTH;
+    /// The correction of a downtime spares the messages from between two outages in quick succession.
+    pub(crate) const REPEATED_OUTAGES: FeatureLevel = FeatureLevel::SIXTH;
     /// A rule for silent topics can exclude topics.
     #[doc(hidden)]
     pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;

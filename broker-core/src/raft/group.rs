@@ -57,6 +57,10 @@ pub struct RaftGroup {
     pub(super) reconfigured_at: Index,
     /// The term and target of the last leadership transfer that this replica started in order to leave.
     pub(super) last_successor: Option<(Term, NodeId)>,
+    /// Whether a leadership transfer waits for [`RaftGroup::start_pending_transfer`].
+    pub(super) delays_transfers: bool,
+    /// The term and target of the leadership transfer that waits.
+    pub(super) pending_transfer: Option<(Term, NodeId)>,
     /// The highest commit index that a leader has sent since this replica was opened, or 0.
     leader_commit: Index,
     /// For how many more heartbeats or snapshot pieces [`RaftGroup::awaits_append`] holds.
@@ -152,6 +156,8 @@ impl RaftGroup {
             applied,
             reconfigured_at: Index(0),
             last_successor: None,
+            delays_transfers: false,
+            pending_transfer: None,
             leader_commit: Index(0),
             append_wait: 0,
             sending: SnapshotSender::default(),
@@ -356,6 +362,7 @@ impl RaftGroup {
         self.raw.report_unreachable(raft_id(peer));
         self.idle_at = None;
         if self.transfer_target() == Some(peer) {
+            self.pending_transfer = None;
             self.raw.raft.abort_leader_transfer();
         }
         self.note_lost_leader(peer);

@@ -28,9 +28,10 @@ impl RaftGroup {
     }
 
     /// Proposes a configuration change. The proposal is silently dropped if this replica is not the
-    /// leader, or if the previous change is not applied yet.
+    /// leader, is transferring leadership, or has not applied the previous change yet.
     pub(super) fn reconfigure(&mut self, change: &Reconfigure) {
-        let steady = self.is_leader() && !self.raw.raft.has_pending_conf();
+        let steady =
+            self.is_leader() && !self.raw.raft.has_pending_conf() && self.pending_transfer().is_none();
         if steady && !buggify!(RefuseInternalProposal) {
             self.submit();
             marker!(ConfigurationProposed);
@@ -39,13 +40,41 @@ impl RaftGroup {
         }
     }
 
-    /// Starts a leadership transfer to `to`, if this replica is the leader. Proposals are rejected
-    /// until the transfer ends, which takes at most a second.
+    /// Starts a leadership transfer to `to`, if this replica is the leader. Unless the transfer is pending,
+    /// proposals are rejected until it ends, which takes at most a second.
     pub fn transfer_leader(&mut self, to: NodeId) {
-        if self.is_leader() {
+        if self.is_leader() && self.transfer_target() != Some(to) {
+            self.pending_transfer = Some((self.term(), to));
+            // Raft aborts a transfer when this timer expires. The wait counts towards that timeout.
+            self.raw.raft.election_elapsed = 0;
+            // A node that avoids leadership has a failed disk or link, and must not wait for them.
+            if !self.delays_transfers || self.avoids_leadership {
+                self.start_pending_transfer();
+            }
+        }
+    }
+
+    /// Sets whether leadership transfers wait for [`RaftGroup::start_pending_transfer`]. Proposals are still
+    /// accepted until then.
+    pub(crate) fn delay_transfers(&mut self, delays_transfers: bool) {
+        self.delays_transfers = delays_transfers;
+    }
+
+    /// The target of the leadership transfer that waits for [`RaftGroup::start_pending_transfer`].
+    pub(crate) fn pending_transfer(&self) -> Option<NodeId> {
+        self.pending_transfer.filter(|(term, _)| *term == self.term() && self.is_leader()).map(|(_, to)| to)
+    }
+
+    /// Asks the target of the pending leadership transfer to take over.
+    pub(crate) fn start_pending_transfer(&mut self) {
+        if let Some(to) = self.pending_transfer() {
+            self.pending_transfer = None;
             self.submit();
             marker!(LeadershipTransferStarted);
+            let elapsed = self.raw.raft.election_elapsed;
             self.raw.transfer_leader(raft_id(to));
+            self.raw.raft.election_elapsed = elapsed;
+            self.mark_needs_advance();
         }
     }
 
@@ -61,7 +90,7 @@ impl RaftGroup {
 
     /// The target of the leadership transfer in progress, if any.
     pub fn transfer_target(&self) -> Option<NodeId> {
-        self.raw.raft.lead_transferee.and_then(node_of)
+        self.raw.raft.lead_transferee.and_then(node_of).or_else(|| self.pending_transfer())
     }
 
     /// Whether this replica is the leader and could transfer leadership to `to` now: `to` is a

@@ -111,6 +111,7 @@ impl Ownership {
             let is_idle = self.tick_groups(now, elapsed, gateway.turn(), &mut out);
             self.report_directory_since(version, gateway);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);
+            self.shard_client.expire_held_qos0(gateway, &mut out);
             self.shard_client.expire_leases(gateway);
             self.shard_client.retry_timed_out_unlogged(now);
             // Send deferred and periodic frames together with the heartbeats.

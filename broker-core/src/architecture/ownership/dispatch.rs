@@ -10,8 +10,9 @@ use super::unlogged_publish::Confirmation;
 use super::validate::is_valid_directory;
 use super::{Ownership, disk_space};
 use crate::base::ids::{NodeId, ShardId, Term};
-use crate::event::Event;
+use crate::event::{DropReason, Event};
 use crate::gateway::hub::DeliveryPath;
+use crate::gateway::outbound::deliver::drop_event;
 use crate::gateway::{Gateway, Turn};
 use crate::membership::rollback::Fence;
 use crate::membership::{Directory, META};
@@ -121,6 +122,7 @@ impl Ownership {
             | Frame::VolatilePush { .. }
             | Frame::VolatilePushFrom { .. }
             | Frame::Recall { .. }
+            | Frame::Drain { .. }
             | Frame::SessionResponse { .. }
             | Frame::UserSessionResponse { .. }
             | Frame::Evicted { .. }
@@ -142,6 +144,14 @@ impl Ownership {
                     self.on_leader_frame(from, query, gateway.turn(), &mut out);
                 }
             }
+            Frame::Volatile { shard, message, .. } if self.serving_term(shard).is_none() => {
+                gateway.event(drop_event(None, &message, DropReason::InTransit));
+            }
+            // Accept the QoS 0 publish only in the term that it was sent for. Otherwise it could follow later
+            // messages that another leader has delivered in between.
+            Frame::VolatileInTerm { shard, term, message, .. } if self.serving_term(shard) != Some(term) => {
+                gateway.event(drop_event(None, &message, DropReason::InTransit));
+            }
             _ if frame.shard().is_some() => self.on_leader_frame(from, frame, gateway.turn(), &mut out),
             _ => {
                 let version = self.directory.version();
@@ -150,6 +160,12 @@ impl Ownership {
             }
         }
         self.send(out, gateway.turn());
+    }
+
+    /// The term of `shard`, if this node serves as its leader and has not seen a later term.
+    fn serving_term(&self, shard: ShardId) -> Option<Term> {
+        let replica = self.replicas.get(shard)?;
+        replica.serving_since().filter(|term| *term == replica.group().term())
     }
 
     fn on_raft_message(&mut self, from: NodeId, shard: ShardId, message: &Bytes, turn: &mut Turn) {
@@ -233,8 +249,11 @@ impl Ownership {
                 self.shard_client.on_hub_push(shard, addressee, first, items, gateway);
             }
             // QoS 0 has no queue position to order it by, so a previous leader's late frames are dropped.
-            Frame::VolatilePush { shard, .. } | Frame::VolatilePushFrom { shard, .. }
-                if self.leaders.leader(shard) != Some(from) => {}
+            Frame::VolatilePush { shard, message, .. } | Frame::VolatilePushFrom { shard, message, .. }
+                if self.leaders.leader(shard) != Some(from) =>
+            {
+                gateway.event(drop_event(None, &message, DropReason::InTransit));
+            }
             Frame::VolatilePush { shard, place, wall: theirs, message, live, targets } => {
                 let message = convert_expiry(message, theirs, wall);
                 let targets = self.shard_client.on_volatile(shard, &message, live, targets, gateway);
@@ -250,7 +269,13 @@ impl Ownership {
                 if is_current {
                     let frame = Frame::VolatilePush { shard, place, wall: theirs, message, live, targets };
                     self.on_frame(from, frame, gateway);
+                } else {
+                    gateway.event(drop_event(None, &message, DropReason::InTransit));
                 }
+            }
+            Frame::Drain { shard, term, sent } if self.leaders.get(shard) == (Some(from), term) => {
+                self.shard_client.hold_qos0(shard, now);
+                out.push(OutgoingFrame { to: from, frame: Frame::Drained { shard, term, sent } });
             }
             // Confirm at once: lanes are ordered, so the gateway has already handled the leader's
             // earlier QoS 0 messages and sent the undeliverable ones back.
@@ -421,14 +446,11 @@ impl Ownership {
             Frame::Feed { session, next, .. } => leader.pushes.on_feed(from, session, next),
             Frame::FlushFeed { session, .. } => leader.pushes.on_flush_feed(session),
             Frame::HubFeed { gateway, next, .. } => leader.pushes.on_hub_feed(from, gateway, next),
-            Frame::Volatile { session, wall: theirs, message, .. } => {
+            Frame::Volatile { session, wall: theirs, message, .. }
+            | Frame::VolatileInTerm { session, wall: theirs, message, .. } => {
                 leader.on_volatile(session, message, theirs, cx);
             }
-            // Accept the QoS 0 publish only in the term that it was sent for. Otherwise it could follow later
-            // messages that another leader has delivered in between.
-            Frame::VolatileInTerm { term, session, wall: theirs, message, .. } if term == group.term() => {
-                leader.on_volatile(session, message, theirs, cx);
-            }
+            Frame::Drained { term, sent, .. } => leader.on_drained(from, term, sent),
             Frame::UnloggedPublish { gateway, wall, answered, first, publishes, .. } => {
                 let batch = UnloggedBatch { from: gateway, wall, answered, first, publishes };
                 leader.on_unlogged_publishes(group, state, batch, clock);

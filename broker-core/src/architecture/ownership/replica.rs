@@ -270,11 +270,28 @@ impl ShardReplica {
         }
         if is_dirty {
             self.apply_committed(cx);
+            let drains = self.state.level() >= FeatureLevel::DRAINED_TRANSFERS;
+            self.group.get_mut_untracked().delay_transfers(drains);
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves() && leader.has_work()) {
             let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
             leader.push_all(&mut cx.for_leader(&self.state, time));
         }
+        if self.group.pending_transfer().is_some() {
+            self.drain_for_transfer(cx);
+        }
+    }
+
+    /// Starts the pending leadership transfer, once the QoS 0 messages in flight are delivered.
+    fn drain_for_transfer(&mut self, cx: &mut NodeContext<'_>) {
+        let time = self.time(cx.turn.now(), cx.turn.wall());
+        if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
+            if !leader.poll_drain(&self.group, &mut cx.for_leader(&self.state, time)) {
+                return;
+            }
+            leader.end_drain();
+        }
+        self.group.start_pending_transfer();
     }
 
     /// Lets the leader log a change of the suspected gateways that cannot wait for the next tick.
@@ -384,7 +401,10 @@ impl ShardReplica {
             None if before.is_some() => {
                 let time = self.time(cx.turn.now(), cx.turn.wall());
                 let cx = &mut cx.for_leader(&self.state, time);
-                self.leader.iter_mut().for_each(|leader| leader.resume_requests(cx));
+                if let Some(leader) = &mut self.leader {
+                    leader.end_drain();
+                    leader.resume_requests(cx);
+                }
             }
             _ => {}
         }
@@ -479,7 +499,7 @@ impl ShardReplica {
             leader.log_system_clock(&self.state, &mut self.group, turn, clock);
             leader.on_timer(&self.state, &mut self.group, level, log, contacts, clock);
         }
-        self.leader.as_ref().is_some_and(ShardLeader::has_work)
+        self.leader.as_ref().is_some_and(ShardLeader::has_work) || self.group.pending_transfer().is_some()
     }
 
     /// Handles a coalesced heartbeat from `leader`.

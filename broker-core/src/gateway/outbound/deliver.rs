@@ -530,7 +530,8 @@ pub fn limit_for_drop(reason: DropReason) -> Option<&'static str> {
         | DropReason::NotAuthorized
         | DropReason::PacketTooLarge
         | DropReason::NoRoom
-        | DropReason::Apart => None,
+        | DropReason::Apart
+        | DropReason::InTransit => None,
     }
 }
 

@@ -63,7 +63,9 @@ impl Drops {
             DropReason::PacketTooLarge => return,
             DropReason::Expired | DropReason::NotAuthorized => return,
             // These concern only QoS 0.
-            DropReason::SlowConsumer | DropReason::NoRoom | DropReason::Apart => return,
+            DropReason::SlowConsumer | DropReason::NoRoom | DropReason::Apart | DropReason::InTransit => {
+                return;
+            }
         };
         self.add(cause, count, client.cloned());
     }

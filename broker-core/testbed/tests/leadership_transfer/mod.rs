@@ -2,6 +2,7 @@
 //! down.
 
 mod fencing;
+mod qos0_loss;
 mod qos0_order;
 mod session_queries;
 mod vouching;

@@ -11,7 +11,7 @@ const FIRST_IN_FRAME: &[u8] = b"\x01a\x011";
 const TERM_OFFSET: usize = 3;
 
 /// A cluster with its preferred leaders, the shard of topic `a`, its leader, and the other two nodes.
-fn cluster() -> (Testbed, ShardId, u32, [u32; 2]) {
+pub(super) fn cluster() -> (Testbed, ShardId, u32, [u32; 2]) {
     let bed = balanced(1);
     let shard = Placement::new(SHARDS).topic_shard(&topic_name("a"));
     let leader = leaders(&bed)[&shard];

@@ -312,6 +312,8 @@ fn drops(history: &History) -> Drops<'_> {
     for (place, record) in history.records.iter().enumerate() {
         if let What::Broker { event: Event::Dropped { client_id, payload, reason, .. }, .. } = &record.what
             && let Some(tag) = Tag::parse(payload)
+            // QoS 0 may be lost in transit under the same conditions whether or not a node records it.
+            && *reason != DropReason::InTransit
         {
             // A message that was dropped on its way to another node reaches none of that node's clients.
             let client_id = client_id.as_deref().filter(|client_id| !is_node(client_id));

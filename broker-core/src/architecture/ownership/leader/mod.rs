@@ -3,6 +3,7 @@
 
 mod audit;
 mod backpressure;
+mod drain;
 mod outbox;
 mod pending_answers;
 mod pending_requests;
@@ -26,6 +27,7 @@ use crate::base::time::{ClockOffset, Instant, WallTime};
 use crate::gateway::Turn;
 use crate::shard::{GatewayId, PublisherFencing, ShardState};
 use backpressure::{Refused, ThrottledAnswer};
+use drain::Drain;
 use outbox::OutboxStreams;
 use pending_answers::WaitingAnswers;
 use pending_requests::PendingRequests;
@@ -100,6 +102,8 @@ pub(super) struct ShardLeader {
     qos0_sent: u64,
     /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
     reconnect_buffer: ReconnectBuffer,
+    /// Set while a leadership transfer waits for the QoS 0 messages in flight.
+    drain: Option<Drain>,
     refused: Refused,
     pending: PendingRequests,
     /// The publishes that this leader has proposed.
@@ -152,6 +156,7 @@ impl ShardLeader {
         self.suspicions.is_stale = true;
         self.pushes.schedule(self.reconnect_buffer.on_peer_down(peer));
         self.takeovers.on_peer_down(peer);
+        self.drain.iter_mut().for_each(|drain| drain.on_peer_down(peer));
         self.unlogged.on_peer_down(peer);
     }
 

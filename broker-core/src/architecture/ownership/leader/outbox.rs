@@ -1,5 +1,6 @@
 //! Forwards a shard's replicated outbox to other shards, and receives their outbox entries.
 
+use super::drain::Drain;
 use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
@@ -170,7 +171,8 @@ impl ShardLeader {
         }
         let stamp = Stamp { producer, sequence, answered: sequence };
         let entry = Entry { at: cx.clock.time, stamp: Some(stamp), op: Op::Peer(op) };
-        if self.refused.is_all() || !self.propose(group, &entry, cx.clock.now) {
+        let is_open = self.drain.as_ref().map_or(!self.refused.is_all(), Drain::accepts_forwards);
+        if !is_open || !self.propose(group, &entry, cx.clock.now) {
             self.refused.note_forward();
         } else {
             group.defer_last_proposal(|| cx.state.is_unawaited(&entry.op));

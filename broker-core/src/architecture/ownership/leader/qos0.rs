@@ -9,6 +9,8 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, Position};
 use crate::base::time::WallTime;
 use crate::codec::QoS;
+use crate::event::DropReason;
+use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::queue::Slot;
@@ -115,7 +117,7 @@ impl ShardLeader {
     ) {
         // Drop a delayed message from an earlier connection of the publisher.
         if !self.publisher_fencing.admit(&message.publisher, session, cx.clock.time, TOMBSTONE_TTL) {
-            return;
+            return cx.turn.event(drop_event(None, &message, DropReason::InTransit));
         }
         self.rotation = self.rotation.wrapping_add(1);
         let message = convert_expiry(message, wall, cx.clock.time);

@@ -68,9 +68,22 @@ pub(super) struct ReconnectBuffer {
     /// Closed connections whose gateways were asked, with a `Recall` frame, to return undelivered
     /// messages. The session's new connection gets no QoS 0 messages until the gateway replies.
     recalled: BTreeMap<Incarnation, PreviousConnection>,
+    /// Until this time only the total limit applies.
+    session_limit_from: Instant,
 }
 
 impl ReconnectBuffer {
+    /// Suspends the limit for each session. The gateways have held their messages during a leadership
+    /// transfer, and these can arrive before the subscribers' gateways have requested their queues.
+    pub(super) fn on_term_started(&mut self, now: Instant) {
+        self.session_limit_from = now + BUFFER_TIMEOUT;
+    }
+
+    /// The sessions that have buffered messages.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = Incarnation> {
+        self.waiting.keys().copied()
+    }
+
     /// Buffers a message on a best-effort basis. At a limit the oldest message is dropped, because
     /// newer ones are more likely to have been published after the session's CONNACK.
     pub(super) fn keep(
@@ -82,7 +95,7 @@ impl ReconnectBuffer {
     ) {
         let session = target.session.incarnation;
         let waiting = self.waiting.entry(session).or_default();
-        if waiting.len() >= MESSAGES_PER_SESSION_MAX {
+        if waiting.len() >= MESSAGES_PER_SESSION_MAX && clock.now >= self.session_limit_from {
             if waiting.front().is_some_and(|first| place < first.place) {
                 return;
             }

@@ -64,7 +64,8 @@ impl ShardLeader {
             op => op,
         };
         let entry = Entry { at: clock.time, stamp: Some(stamp), op };
-        if !self.refused.is_all() && !group.is_full() && self.propose(group, &entry, clock.now) {
+        let is_open = !self.refused.is_all() && group.pending_transfer().is_none();
+        if is_open && !group.is_full() && self.propose(group, &entry, clock.now) {
             self.pending.on_proposed(from, sequence);
             self.refused.forget(from, sequence);
             group.defer_last_proposal(|| state.is_unawaited(&entry.op));
@@ -193,6 +194,7 @@ impl ShardLeader {
         // The previous leader's node may have failed. Log that before the gateways resend their publishes.
         self.suspicions.is_stale = true;
         self.since = cx.clock.now;
+        self.reconnect_buffer.on_term_started(cx.clock.now);
         self.outboxes.schedule(cx.state.outbox_shards());
         self.announce(cx);
     }

@@ -34,6 +34,7 @@ const VERSIONS: Versions = Versions(&[
     (7, FeatureLevel::THIRD),
     (8, FeatureLevel::FOURTH),
     (9, FeatureLevel::FIFTH),
+    (10, FeatureLevel::SIXTH),
 ]);
 
 /// The leader stops adding messages to a frame for a gateway once they total this many bytes.
@@ -279,6 +280,12 @@ pub(crate) enum Frame {
     DeferrableAppend { shard: ShardId, message: Bytes },
     /// Tells a leader that the sender now waits for its earlier requests, whose sync may be deferred.
     Expedite { shard: ShardId },
+    /// Precedes a leadership transfer: the gateway holds its QoS 0 publishes until the next
+    /// `LeaderAnnouncement`. The leader has routed `sent` QoS 0 messages in this term.
+    Drain { shard: ShardId, term: Term, sent: u64 },
+    /// The answer to `Drain`. Lanes are ordered, so it follows the gateway's last QoS 0 publish, and confirms
+    /// the leader's earlier pushes.
+    Drained { shard: ShardId, term: Term, sent: u64 },
 }
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
@@ -440,6 +447,7 @@ impl Frame {
                 verdict: Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. }, ..
             } => FeatureLevel::RETAINED_CURSORS,
             Frame::DeferrableAppend { .. } | Frame::Expedite { .. } => FeatureLevel::DEFERRED_SYNCS,
+            Frame::Drain { .. } | Frame::Drained { .. } => FeatureLevel::DRAINED_TRANSFERS,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,
@@ -463,6 +471,7 @@ impl Frame {
             | Frame::Recalled { shard, .. }
             | Frame::Renew { shard, .. }
             | Frame::Expedite { shard }
+            | Frame::Drained { shard, .. }
             | Frame::UnloggedPublish { shard, .. }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegationDeclined { shard, .. } => Some(*shard),

@@ -82,6 +82,8 @@ impl Frame {
             | Frame::LeaderCheck { shard, .. }
             | Frame::DeferrableAppend { shard, .. }
             | Frame::Expedite { shard }
+            | Frame::Drain { shard, .. }
+            | Frame::Drained { shard, .. }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegateAnswer { shard, .. }
             | Frame::DelegationDeclined { shard, .. }

@@ -13,6 +13,7 @@ mod hub_subscriptions;
 mod inspect;
 mod leases;
 mod publish;
+mod qos0;
 mod requests;
 mod restored;
 mod retained;
@@ -40,6 +41,7 @@ pub(super) use admission::Admission;
 use bytestring::ByteString;
 use client::{ClientState, PendingAttach};
 use gather::Gathers;
+use qos0::HeldQos0;
 use restored::PendingExchanges;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -63,6 +65,8 @@ pub(super) struct ShardClient {
     next_tag: u64,
     /// For each shard, the latest connection of each publisher whose QoS 0 messages have arrived here.
     qos0_publishers: BTreeMap<ShardId, PublisherFencing>,
+    /// The shards whose leadership is being transferred.
+    held_qos0: BTreeMap<ShardId, HeldQos0>,
     /// New connections that wait for the shard to report their session's most recent attachment,
     /// which is the precondition of their attach request.
     arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
@@ -98,6 +102,7 @@ impl ShardClient {
             gathers: Gathers::default(),
             next_tag: 0,
             qos0_publishers: BTreeMap::new(),
+            held_qos0: BTreeMap::new(),
             arriving: BTreeMap::new(),
             yields: Yields::default(),
             exchanges: PendingExchanges::default(),

@@ -6,10 +6,10 @@ use super::client::{HeldPublish, RefusedPublish};
 use super::gather::{Gather, GatherPart};
 use super::stream::{OnAnswer, PublishTicket};
 use crate::architecture::effects;
-use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
+use crate::architecture::ownership::peer::frame::Frames;
 use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{ConnId, PacketId, ShardId, Term};
+use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::event::DropReason;
@@ -54,22 +54,16 @@ impl ShardClient {
         }
         receipt.iter().for_each(|receipt| self.admission.on_accepted(receipt, &message));
         Rc::make_mut(&mut message).make_owned();
+        let has_capacity = self.has_qos0_capacity(shard);
         let Some(client) = self.clients.get_mut(&conn) else { return };
         // Only a PUBLISH with QoS 0 has no receipt. Its message may have been upgraded to QoS 1.
         if receipt.is_none() {
             // Only a QoS 0 publish that is not stored may bypass the Raft log. To preserve order, it
             // must use the log too while an earlier logged QoS 0 publish is unanswered.
             // [MQTT-4.6.0-6]
-            if !message.retain && !message.is_queueable() && !client.unanswered_qos0.contains_key(&shard) {
-                let wall = gateway.wall();
-                if let (Some(to), term) = self.stream(shard).requests.leadership() {
-                    let frame = match self.level >= FeatureLevel::QOS0_FENCING {
-                        true => Frame::VolatileInTerm { shard, term: Term(term), session, wall, message },
-                        false => Frame::Volatile { shard, session, wall, message },
-                    };
-                    out.push(OutgoingFrame { to, frame });
-                }
-                return;
+            let is_stored = message.retain || message.is_queueable();
+            if !is_stored && has_capacity && !client.unanswered_qos0.contains_key(&shard) {
+                return self.send_qos0(shard, session, message, gateway, out);
             }
             *client.unanswered_qos0.entry(shard).or_default() += 1;
         }

@@ -94,6 +94,9 @@ impl ShardClient {
     }
 
     fn send_requests(&mut self, shard: ShardId, wall: WallTime, out: &mut Frames) {
+        if self.holds_qos0(shard) {
+            return;
+        }
         let stream = &mut self.streams[usize::from(shard.0)];
         if !self.is_boot_epoch_durable || !stream.requests.has_unsent() {
             return;
@@ -238,8 +241,13 @@ impl ShardClient {
         gateway: &mut Gateway,
         out: &mut Frames,
     ) {
-        if usize::from(shard.0) >= self.streams.len() || !self.stream(shard).requests.on_leader(node, term.0)
-        {
+        if usize::from(shard.0) >= self.streams.len() {
+            return;
+        }
+        let is_new = self.stream(shard).requests.on_leader(node, term.0);
+        // After a failed transfer, the same leader announces itself again.
+        self.release_qos0(shard, gateway, out);
+        if !is_new {
             return;
         }
         gateway.event(Event::LeaderKnown { shard, leader: node, term: term.0 });

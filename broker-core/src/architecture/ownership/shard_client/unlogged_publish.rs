@@ -26,6 +26,9 @@ impl ShardClient {
     /// Sends the queued unlogged publishes to their leaders, batched per event-loop turn.
     pub(crate) fn send_unlogged_publishes(&mut self, wall: WallTime, out: &mut Frames) {
         for shard in std::mem::take(&mut self.unlogged_pending).iter() {
+            if self.holds_qos0(shard) {
+                continue;
+            }
             let stream = &mut self.streams[usize::from(shard.0)];
             let Some(to) = stream.requests.leader().filter(|_| stream.unlogged.has_unsent()) else {
                 continue;

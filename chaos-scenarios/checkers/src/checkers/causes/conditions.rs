@@ -6,6 +6,7 @@
 use super::backlog::Backlogs;
 use super::disks::DiskRecords;
 use super::period::Period;
+use crate::checkers::messages::Stability;
 use crate::model::availability::{
     Availability, Effect, Interval, LEASE, NEVER, RENEWAL_INTERVAL, Scope, Target, coalesce, deadline,
 };
@@ -76,6 +77,7 @@ pub(super) struct Conditions<'m, 'a> {
     disruptions: Vec<(Period, Impact)>,
     backlogs: OnceCell<Backlogs<'a>>,
     disks: OnceCell<DiskRecords>,
+    stability: OnceCell<Stability>,
     /// The availability for lease renewals, which tolerate more faults than requests with a deadline do.
     renewals: OnceCell<Option<Availability>>,
 }
@@ -120,8 +122,14 @@ impl<'m, 'a> Conditions<'m, 'a> {
             disruptions,
             backlogs,
             disks,
+            stability: OnceCell::new(),
             renewals,
         }
+    }
+
+    /// Whether even QoS 0 messages had to arrive during `period`.
+    pub(super) fn is_stable(&self, period: Period) -> bool {
+        self.stability.get_or_init(|| Stability::new(self.model)).holds(period.from, period.until)
     }
 
     pub(super) fn disks(&self) -> &DiskRecords {

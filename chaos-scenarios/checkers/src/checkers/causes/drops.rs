@@ -21,7 +21,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The first recorded drop whose cause did not hold at that time.
 pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<Violation> {
-    if model.drops.is_empty() {
+    let is_in_transit = |event: &Event| matches!(event, Event::Dropped { reason: DropReason::InTransit, .. });
+    if model.drops.is_empty() && !model.history.events().any(|(.., event)| is_in_transit(event)) {
         return None;
     }
     let (cx, bridges) = (Conditions::new(model), Bridges::of(model));
@@ -98,6 +99,10 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::Apart => {
                 unless(refuses_in_partition(cx, self.period), "no partition policy applied at that time")
             }
+            DropReason::InTransit => unless(
+                cx.model.ground.is_cluster() && (!cx.is_stable(self.period) || self.has_later_connection()),
+                "no leader, link or node had failed, and its publisher had not reconnected",
+            ),
             DropReason::QueueFull if self.has_lossless_hub_queues() => {
                 Some("the queue limits apply to each session, and not to a gateway".to_owned())
             }
@@ -107,6 +112,14 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 Some("that drop reason applies only to a single session".to_owned())
             }
         }
+    }
+
+    /// Whether the publisher had opened another connection by the time of the drop.
+    fn has_later_connection(&self) -> bool {
+        let model = self.cx.model;
+        let later = model.conns[&self.message.first().conn].opened + 1..self.place;
+        let conns = self.message.client_id.and_then(|client_id| model.by_client_id.get(client_id));
+        conns.into_iter().flatten().any(|id| later.contains(&model.conns[id].opened))
     }
 
     /// Whether a gateway's queue for clean sessions had no limit that could drop the message. That holds if
@@ -136,6 +149,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::NotAuthorized
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
+            | DropReason::InTransit
             | DropReason::NoRoom => {
                 Some("that drop reason does not apply to forwarding between nodes".to_owned())
             }
@@ -159,7 +173,11 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::NotAuthorized => {
                 unless(!self.cx.model.scenario.acl.is_empty(), "there are no access rules")
             }
-            DropReason::SessionEnded | DropReason::RetainedFull | DropReason::Apart | DropReason::NoRoom => {
+            DropReason::SessionEnded
+            | DropReason::RetainedFull
+            | DropReason::Apart
+            | DropReason::InTransit
+            | DropReason::NoRoom => {
                 Some("that drop reason does not apply to the sessions of a bridge".to_owned())
             }
         }
@@ -190,6 +208,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
             | DropReason::Apart
+            | DropReason::InTransit
             | DropReason::NoRoom => {
                 Some("that drop reason does not apply to a shared subscription".to_owned())
             }
@@ -256,7 +275,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 )
             }
             DropReason::Expired => self.has_not_expired(),
-            DropReason::RetainedFull | DropReason::Apart | DropReason::NoRoom => {
+            DropReason::RetainedFull | DropReason::Apart | DropReason::InTransit | DropReason::NoRoom => {
                 Some("that drop reason applies to a whole publish, not to one session".to_owned())
             }
         }

@@ -1,11 +1,13 @@
 //! Finds the periods in which leaders, links and nodes were stable, so that even QoS 0 messages must arrive.
 
+use crate::model::availability::DRAIN_TIMEOUT;
 use crate::model::{Model, Window};
+use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::ids::NodeId;
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use sim::history::What;
-use sim::scenario::FaultKind;
+use sim::scenario::{BuggifyPoint, FaultKind};
 use std::collections::BTreeMap;
 
 /// A link that a fault has left half-open times out within this time.
@@ -18,6 +20,9 @@ const AFTER_CHANGE: Duration = Duration::from_millis(1_500);
 /// shard leader buffers for only one second unless the new gateway has requested them. The move takes at most
 /// five network hops and four fsyncs.
 const HANDOVER_US_MAX: u64 = 800_000;
+
+/// The feature level from which a leadership transfer among healthy members loses no QoS 0 message.
+const DRAINING_LEVEL: FeatureLevel = FeatureLevel::new(6);
 
 /// The periods in which a leader, a link or a node was unreliable.
 pub(in crate::checkers) struct Stability {
@@ -34,8 +39,23 @@ impl Stability {
         let mut unstable: Vec<_> = faults.map(|window| (window.from, window.until + AFTER_FAULT)).collect();
         // The start of each outage that is still in progress: of a node, or of its link to a peer.
         let mut outages: BTreeMap<(NodeId, Option<NodeId>), Instant> = BTreeMap::new();
+        // The time by which the last lossless leadership transfer of each shard has ended.
+        let mut transfers: BTreeMap<ShardId, Instant> = BTreeMap::new();
+        let drains_from = model.level_reached_at(DRAINING_LEVEL).map(|at| at + AFTER_CHANGE);
         for record in &model.history.records {
             let from = match record.what {
+                What::Broker { event: Event::HandingOver { shard, .. }, .. } => {
+                    let drains = drains_from.is_some_and(|at| at <= record.at);
+                    match lossless_until(model, record.at).filter(|_| drains) {
+                        Some(until) => transfers.insert(shard, until),
+                        None => transfers.remove(&shard),
+                    };
+                    continue;
+                }
+                What::Broker {
+                    event: Event::Leading { shard, .. } | Event::LeaderKnown { shard, .. },
+                    ..
+                } if transfers.get(&shard).is_some_and(|until| record.at <= *until) => continue,
                 What::NodeDown { node, .. } => *outages.entry((node, None)).or_insert(record.at),
                 What::PeerDown { node, peer } => *outages.entry((node, Some(peer))).or_insert(record.at),
                 What::NodeUp { node } => outages.remove(&(node, None)).unwrap_or(record.at),
@@ -59,10 +79,20 @@ impl Stability {
     }
 }
 
+/// The time by which a leadership transfer that began at `at` has ended, if no member or link was too slow
+/// for the leader to deliver its QoS 0 messages first.
+fn lossless_until(model: &Model<'_>, at: Instant) -> Option<Instant> {
+    let availability = model.availability()?;
+    let until = at + availability.budget.commits(4);
+    let is_fast = availability.budget.commits(2) <= DRAIN_TIMEOUT;
+    (is_fast && availability.impaired(at, until).next().is_none()).then_some(until)
+}
+
 /// Whether a fault leaves the links between nodes intact, and fast enough for a session to change gateways.
 fn is_harmless(model: &Model<'_>, window: &Window<'_>) -> bool {
     match *window.kind {
-        FaultKind::WallJump { .. } => true,
+        FaultKind::WallJump { .. }
+        | FaultKind::Buggify { point: BuggifyPoint::EarlyLeadershipTransfer, .. } => true,
         FaultKind::PeerLatency { from, to, .. } => {
             let overlapping = model
                 .ground

@@ -23,6 +23,8 @@ pub(crate) const LEASE_SURVIVES: Duration = Duration::from_secs(5);
 /// The longest time between a gateway's lease renewals. It renews with the first heartbeat after 1.5 s, and
 /// does not resend a lost renewal.
 pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(1_700);
+/// The longest time for which a leader awaits the gateways' QoS 0 messages before a leadership transfer.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// The most terms that one election may take. Each split vote costs a term.
 const TERMS_MAX: u64 = 5;
 

@@ -1,7 +1,7 @@
 //! The Raft terms of one shard: when its leader could commit, and when an election was due.
 
-use super::budget::{Budget, ELECTION_MAX, ELECTION_MIN};
-use super::connectivity::{Quorum, Segment, members};
+use super::budget::{Budget, DRAIN_TIMEOUT, ELECTION_MAX, ELECTION_MIN};
+use super::connectivity::{NodeSet, Quorum, Segment, members};
 use super::{Interval, extend};
 use crate::model::RecordIndex;
 use broker_core::ids::NodeId;
@@ -74,6 +74,19 @@ impl Conditions<'_> {
         let first = self.segments.partition_point(|segment| segment.until <= from);
         let rest = &self.segments[first..];
         &rest[..rest.partition_point(|segment| segment.from < until)]
+    }
+
+    /// How long a leadership transfer that begins at `at` may wait for a gateway that does not respond.
+    fn drain_delay(&self, at: Instant) -> Duration {
+        /// The link to a failed member times out within this time.
+        const LINK_TIMEOUT: Duration = Duration::from_millis(3_200);
+        let everyone: NodeSet = (0..self.nodes.len()).map(|index| 1 << index).sum();
+        let segments = self.between(super::before(at, LINK_TIMEOUT), at + self.budget.commits(2));
+        let are_healthy = segments.iter().all(|segment| {
+            let present = everyone & !segment.absent;
+            segment.healthy.has_clique(present, present.count_ones())
+        });
+        if are_healthy { Duration::ZERO } else { self.budget.timeout(DRAIN_TIMEOUT) }
     }
 
     /// Whether all voters are healthy and connected to each other.
@@ -202,7 +215,7 @@ impl Leadership {
     fn add_transfers(&mut self, conditions: &Conditions<'_>, term: usize) {
         let budget = conditions.budget;
         for at in self.terms[term].transfers.iter().map(|place| (conditions.time_of)(*place)) {
-            let done_at = at + budget.commits(4);
+            let done_at = at + conditions.drain_delay(at) + budget.commits(4);
             let is_smooth = done_at < conditions.reconfigured_at
                 && conditions.between(at, done_at).iter().all(|segment| conditions.is_intact(segment));
             let next_term = self.successor(Some(term)).map(|next| next.from);
@@ -210,7 +223,7 @@ impl Leadership {
                 true => next_term.map_or(done_at, |next_term| next_term.min(done_at)),
                 false => next_term
                     .filter(|next_term| *next_term <= done_at + self.election_bound(Some(term), budget))
-                    .unwrap_or(done_at + budget.timeout(ELECTION_MIN)),
+                    .unwrap_or(at + budget.commits(4) + budget.timeout(ELECTION_MIN)),
             };
             self.outages.push((at, until));
         }
@@ -227,7 +240,7 @@ impl Leadership {
         let outage_ends =
             without_quorum.iter().filter(|(from, _)| *from < deposed_at).map(|(_, until)| *until);
         let transfer_times = transfers.iter().map(|place| (conditions.time_of)(*place));
-        if transfer_times.clone().any(|at| deposed_at <= at + bound) {
+        if transfer_times.clone().any(|at| deposed_at <= at + conditions.drain_delay(at) + bound) {
             return;
         }
         let stable_from = outage_ends.chain(transfer_times).fold(*from, Instant::max);

@@ -16,7 +16,7 @@ mod impairments;
 mod leadership;
 mod throttling;
 
-pub(crate) use budget::{Budget, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL};
+pub(crate) use budget::{Budget, DRAIN_TIMEOUT, LEASE, LEASE_SURVIVES, RENEWAL_INTERVAL};
 pub(crate) use impairments::{Effect, Impairment, NEVER, Target};
 pub(crate) use leadership::{Leadership, Term};
 

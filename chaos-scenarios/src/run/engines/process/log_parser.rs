@@ -108,22 +108,7 @@ impl Fields<'_> {
 }
 
 fn drop_reason(name: &str) -> Option<DropReason> {
-    use DropReason::{
-        Apart, Expired, NoRoom, NotAuthorized, PacketTooLarge, QueueFull, RetainedFull, SessionEnded,
-        SlowConsumer,
-    };
-    let all = [
-        Expired,
-        QueueFull,
-        SlowConsumer,
-        SessionEnded,
-        NotAuthorized,
-        PacketTooLarge,
-        RetainedFull,
-        NoRoom,
-        Apart,
-    ];
-    all.into_iter().find(|reason| format!("{reason:?}") == name)
+    DropReason::all().find(|reason| format!("{reason:?}") == name)
 }
 
 fn session_end(name: &str) -> Option<SessionEnd> {

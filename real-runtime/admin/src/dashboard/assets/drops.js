@@ -17,6 +17,7 @@ const CAUSES = {
   retained_full: "A limit on retained messages was reached.",
   no_room: "A node lacked disk space or memory.",
   apart: "A node refused QoS 0 messages during a network partition.",
+  in_transit: "A QoS 0 message was between two members when a leader failed or its publisher reconnected.",
 };
 
 /** @type {import("./tables.js").Column<Drops>[]} */

@@ -30,6 +30,7 @@ impl Frame {
             | Frame::VolatileInTerm { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Expedite { shard }
+            | Frame::Drained { shard, .. }
             | Frame::Recalled { shard, .. }
             | Frame::OpenConnections { shard, .. }
             | Frame::SessionQuery { shard, .. }
@@ -55,6 +56,7 @@ impl Frame {
             | Frame::VolatilePush { shard, .. }
             | Frame::VolatilePushFrom { shard, .. }
             | Frame::Recall { shard, .. }
+            | Frame::Drain { shard, .. }
             | Frame::SessionResponse { shard, .. }
             | Frame::UserSessionResponse { shard, .. }
             | Frame::UnloggedAnswer { shard, .. }
