@@ -56,6 +56,13 @@ impl Downtimes {
         self.last = Some(Outage { resumed_at: now, next_offset, corrected_by: Duration::ZERO });
     }
 
+    /// Like [`Downtimes::resume`], but continues an outage that may still be corrected. The wall clocks will
+    /// not tell which of the two outages was long, so the messages from between them keep their lifetime.
+    pub(super) fn resume_or_extend(&mut self, now: WallTime, next_offset: Offset) {
+        let uncorrected = self.last.filter(|_| self.corrected_by(now) == Some(Duration::ZERO));
+        self.resume(now, uncorrected.map_or(next_offset, |outage| outage.next_offset));
+    }
+
     /// The correction of the last outage so far. `None` once that outage can no longer be corrected.
     pub(super) fn corrected_by(&self, now: WallTime) -> Option<Duration> {
         self.last

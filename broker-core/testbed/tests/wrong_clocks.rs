@@ -146,3 +146,42 @@ fn the_error_of_a_clock_that_boots_in_the_past_twice_is_no_downtime() {
         assert_eq!(survivors(&mut bed), (VALVES, VALVES), "{shape:?}");
     }
 }
+
+#[test]
+fn a_late_correction_spares_the_messages_from_between_two_power_cuts() {
+    for shape in [SINGLE, THREE] {
+        for (has_older, flickers) in [(true, 1), (false, 1), (true, 3)] {
+            let mut bed = Testbed::new(shape);
+            bed.add_absent_subscriber("valve", "valve/#");
+            let command = |bed: &mut Testbed, payload: &str| {
+                let control = bed.connect_with(clean("control"));
+                bed.publish(control, expiring("valve/set", payload, 3_600));
+            };
+            if has_older {
+                command(&mut bed, "stale");
+            }
+            power_cut(&mut bed, 8 * HOUR_S, &all(shape, -8 * HOUR_S));
+            for _ in 0..flickers {
+                command(&mut bed, "fresh");
+                power_cut(&mut bed, 1, &all(shape, -8 * HOUR_S));
+            }
+            set_clocks(&mut bed, &all(shape, 0));
+            assert_eq!(bed.payloads_of("valve"), vec!["fresh"; flickers], "{shape:?}");
+        }
+    }
+}
+
+#[test]
+fn an_outage_after_a_corrected_one_is_corrected_too() {
+    for shape in [SINGLE, THREE] {
+        let mut bed = Testbed::new(shape);
+        bed.add_absent_subscriber("valve", "valve/#");
+        for _ in 0..2 {
+            let control = bed.connect_with(clean("control"));
+            bed.publish(control, expiring("valve/set", "stale", 3_600));
+            power_cut(&mut bed, 8 * HOUR_S, &all(shape, -8 * HOUR_S));
+            set_clocks(&mut bed, &all(shape, 0));
+        }
+        assert!(bed.payloads_of("valve").is_empty(), "{shape:?}");
+    }
+}

@@ -168,7 +168,11 @@ impl Centralized {
         if self.state.level() < self.max_level {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
-        if self.max_level >= FeatureLevel::CLOCK_AGREEMENT && self.state.earliest_expiry().is_some() {
+        // An outage without any message that can expire still explains a correction after the next one.
+        let is_restart = self.max_level >= FeatureLevel::REPEATED_OUTAGES && self.opened_at > Lsn(0);
+        if is_restart
+            || (self.max_level >= FeatureLevel::CLOCK_AGREEMENT && self.state.earliest_expiry().is_some())
+        {
             self.propose(gateway, Op::Downtime(DowntimeOp::Resume), Ticket::Silent, true);
         }
         if self.max_level >= FeatureLevel::OWNED_SESSIONS {

@@ -5,6 +5,7 @@
 
 use super::ShardState;
 use super::topics::Topics;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Offset;
 use crate::base::time::{Duration, WallTime};
 use crate::message::Message;
@@ -28,6 +29,9 @@ impl ShardState {
     pub(super) fn apply_downtime_op(&mut self, op: DowntimeOp, effects: &mut Vec<Effect>) {
         let (now, next_offset) = (self.context.time, self.next_offset());
         match op {
+            DowntimeOp::Resume if self.level() >= FeatureLevel::REPEATED_OUTAGES => {
+                self.context.downtimes.resume_or_extend(now, next_offset);
+            }
             DowntimeOp::Resume => self.context.downtimes.resume(now, next_offset),
             DowntimeOp::Correct { total_ms } => {
                 if let Some((end, age)) = self.context.downtimes.correct(now, Duration::from_millis(total_ms))

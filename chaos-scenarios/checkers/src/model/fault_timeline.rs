@@ -418,7 +418,26 @@ impl<'a> FaultTimeline<'a> {
     /// and the clocks were stepped forward after it. This never applies to sessions and wills.
     pub(crate) fn corrected_downtime(&self, from: Instant, until: Instant) -> Duration {
         let spans_outage = self.outages.iter().any(|(_, down, up)| *down <= until && from <= *up);
-        if spans_outage { self.clock_errors.corrections(until) } else { Duration::ZERO }
+        match spans_outage && !self.is_between_uncorrected_outages(from, until) {
+            true => self.clock_errors.corrections(until),
+            false => Duration::ZERO,
+        }
+    }
+
+    /// Whether all nodes had been down together before `from`, and no wall clock was stepped before the last
+    /// restart up to `until`. A later step may then belong to that earlier outage, which the message has not
+    /// seen. Below feature level 6, the step counts for the last outage.
+    fn is_between_uncorrected_outages(&self, from: Instant, until: Instant) -> bool {
+        let nodes = &self.scenario.topology.nodes;
+        let is_total = |at| nodes.iter().all(|spec| self.is_down_throughout(spec.node, at, at));
+        let follows_outage = self.outages.iter().any(|(_, down, _)| *down < from && is_total(*down));
+        let restarts = self.outages.iter().map(|(.., up)| *up);
+        let restarted_at = restarts.filter(|up| *up <= until).max().unwrap_or(Instant::ZERO);
+        let may_be_corrected = self.windows.iter().any(|window| {
+            window.kind.upgrades_from().is_some()
+                || (matches!(window.kind, FaultKind::WallJump { .. }) && window.from <= restarted_at)
+        });
+        follows_outage && !may_be_corrected && self.forgetful().is_none()
     }
 
     /// Whether a member has restarted, or a new replica may have been created, by `at`. Such a replica

@@ -28,6 +28,8 @@ enum Clocks {
     OneWrongAtBoot,
     /// All clocks are stepped forward after the cut, as if they had stood still during it.
     CorrectedAfter,
+    /// The same, but the power fails a second time before the step.
+    CorrectedAfterSecondCut,
 }
 
 fn make(seed: u64) -> Scenario {
@@ -38,6 +40,7 @@ fn make(seed: u64) -> Scenario {
         Clocks::OneWrongAtBoot,
         Clocks::OneWrongAtBoot,
         Clocks::CorrectedAfter,
+        Clocks::CorrectedAfterSecondCut,
     ]);
     for index in 0..builder.nodes.len() {
         let months = builder.rng.below(3);
@@ -82,5 +85,16 @@ fn make(seed: u64) -> Scenario {
             builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: 8 * 3_600_000 });
         }
     }
-    builder.ends(20_000)
+    if clocks != Clocks::CorrectedAfterSecondCut {
+        return builder.ends(20_000);
+    }
+    for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, 20_000) {
+        let node = kind.node().expect("a power loss has a node");
+        builder.fault(from_ms, until_ms + 2, kind);
+        let corrected_ms = builder.ms(24_000, 26_000);
+        builder.fault(corrected_ms, corrected_ms, FaultKind::WallJump { node, by_ms: 8 * 3_600_000 });
+    }
+    let last = builder.durable_v5("last");
+    builder.subscribe(28_000, last, "will/+", Qos::AtLeastOnce);
+    builder.ends(29_000)
 }
