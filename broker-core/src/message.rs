@@ -2,6 +2,7 @@
 
 pub(crate) mod annotation;
 pub(crate) mod audience;
+pub(crate) mod bridged_expiry;
 pub(crate) mod copy_detector;
 pub(crate) mod dead_letters;
 pub(crate) mod marks;

@@ -227,6 +227,7 @@ impl Outgoing {
         let (topic, rule) =
             map(&config.outgoing, publish).ok_or(Skip::Undeliverable("no `out` rule maps its topic"))?;
         publish.topic = topic.into_text();
+        publish.properties.subscription_ids.clear();
         if self.sites.remote.is_none() && has_disallowed_characters(publish, config.protocol.version()) {
             return Err(Skip::Undeliverable("its topic or properties contain control characters"));
         }

@@ -4,9 +4,10 @@
 use crate::base::time::WallTime;
 use crate::codec::QoS;
 use crate::codec::packet::Publish;
-use crate::message::{Message, expires_at};
+use crate::message::{Message, bridged_expiry, expires_at};
 use crate::shard::Attachment;
 use crate::topic::TopicName;
+use bytes::Bytes;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 
@@ -35,7 +36,11 @@ impl RetainedBuffer {
         is_stale
     }
 
-    pub(super) fn insert(&mut self, publish: Publish, now: WallTime) {
+    pub(super) fn insert(&mut self, mut publish: Publish, now: WallTime) {
+        // The remote broker still retains the value that the buffered message was to replace.
+        if self.messages.get(&publish.topic).is_some_and(|it| bridged_expiry::is_marked(&it.properties)) {
+            publish.properties.subscription_ids = vec![bridged_expiry::MARK];
+        }
         self.remove(&publish.topic);
         let message = Message {
             topic: TopicName::of_parsed(publish.topic),
@@ -62,11 +67,16 @@ impl RetainedBuffer {
         self.bytes -= self.messages.remove(topic).as_ref().map_or(0, memory);
     }
 
-    /// Removes and returns a message that has not expired.
-    pub(super) fn pop(&mut self, now: WallTime) -> Option<Publish> {
+    /// Removes and returns a message that has not expired. If the remote broker `retains` messages, a
+    /// deletion takes the place of an expired one that was to replace a value with a longer lifetime.
+    pub(super) fn pop(&mut self, now: WallTime, retains: bool) -> Option<Publish> {
         loop {
             let (topic, mut message) = self.messages.pop_first()?;
             self.bytes -= memory(&message);
+            if retains && message.is_expired(now) && bridged_expiry::is_marked(&message.properties) {
+                message.payload = Bytes::new();
+                message.expires_at = None;
+            }
             if !message.is_expired(now) {
                 message.properties.message_expiry_s = message.expiry_left_s(now);
                 return Some(Publish {

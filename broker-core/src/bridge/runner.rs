@@ -32,7 +32,7 @@ use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::Publish;
 use crate::codec::{Packet, ReasonCode};
-use crate::event::Event;
+use crate::event::{DropReason, Event};
 use crate::gateway::Client;
 use crate::ids::{ConnId, PacketId};
 use crate::message::BRIDGE_ID_PREFIX;
@@ -452,6 +452,15 @@ impl Runner {
         };
         let result = relaying.forward(&mut ends, &mut self.retained, &mut self.repair, cx);
         self.has_sent_retained |= relaying.backlog.is_empty();
+        for (topic, payload) in relaying.expired.drain(..) {
+            let client_id = Some(self.session.clone());
+            cx.dirty_gateway().event(Event::Dropped {
+                client_id,
+                topic,
+                payload,
+                reason: DropReason::Expired,
+            });
+        }
         if let Some((topic, reason)) = last_drop {
             cx.dirty_gateway().record(Event::BridgeDropped {
                 bridge: self.config.name.clone(),

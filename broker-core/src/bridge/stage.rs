@@ -5,7 +5,7 @@ use super::context::Context;
 use super::incoming::Incoming;
 use super::local::LocalConnection;
 use super::outgoing::Outgoing;
-use super::relay::{Endpoints, Sites};
+use super::relay::{Endpoints, Sites, acknowledgement};
 use super::remote::{Received, RemoteConnection, quote};
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::{RetainedRepair, is_replaced};
@@ -17,9 +17,10 @@ use crate::codec::packet::{ConnAck, Publish};
 use crate::codec::{Packet, QoS, Version};
 use crate::ids::{PacketId, Position, ShardId};
 use crate::message::dead_letters::unwrap_resent;
-use crate::message::sites;
+use crate::message::{bridged_expiry, sites};
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
+use bytes::Bytes;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -135,6 +136,8 @@ pub(super) struct Relaying {
     pub(super) is_established: bool,
     /// When to reconnect because of a temporary refusal.
     pub(super) restart_at: Option<Instant>,
+    /// The topics and payloads of queued messages that have become deletions, until their drop is recorded.
+    pub(super) expired: Vec<(ByteString, Bytes)>,
 }
 
 impl Relaying {
@@ -178,6 +181,7 @@ impl Relaying {
             backlog: local.queued(cx),
             is_established: false,
             restart_at: None,
+            expired: Vec::new(),
         })
     }
 
@@ -218,11 +222,23 @@ impl Relaying {
         }
         while !ends.remote.is_congested()
             && !ends.isolation.is_in_trial()
-            && let Some(publish) = retained.pop(cx.gateway.wall())
+            && let Some(publish) = retained.pop(cx.gateway.wall(), self.outgoing.retain)
         {
             self.outgoing.on_publish(publish, ends);
         }
-        while let Some(packet) = ends.local.next_packet().map_err(Failure::Local)? {
+        while let Some(mut packet) = ends.local.next_packet().map_err(Failure::Local)? {
+            if let Packet::Publish(publish) = &mut packet
+                && let Some(payload) = bridged_expiry::restore(publish)
+            {
+                self.expired.push((publish.topic.clone(), payload));
+                if !self.outgoing.retain
+                    && let Some(id) = publish.id
+                {
+                    // There is nothing to delete. After an earlier attempt, the remote broker may hold `id`.
+                    ends.local.send(&acknowledgement(id, publish.qos, publish.dup));
+                    continue;
+                }
+            }
             if let Packet::Publish(publish @ Publish { retain: true, .. }) = &packet {
                 retained.remove(&publish.topic);
                 // A message from the remote site is not returned, so it needs no correction there.

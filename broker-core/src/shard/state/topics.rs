@@ -9,7 +9,7 @@ use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::annotation::Annotation;
 use crate::message::audience::{Audience, GroupCopy};
-use crate::message::{self, Message};
+use crate::message::{self, Message, bridged_expiry};
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
 use crate::shard::hub::{HubEntry, HubQueues};
@@ -461,6 +461,7 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> bool {
         self.queue_retained_early(&message.topic, context, effects);
+        let mut shortens_lifetime = false;
         if is_to_be_retained(message) {
             let previous = self.retained_of(&message.topic, context.level);
             match context.is_copy(message) {
@@ -470,6 +471,11 @@ impl Topics {
                 }
                 false => self.retained.set(message, &mut self.messages, &mut context.deadlines),
             }
+            shortens_lifetime = previous.as_ref().is_some_and(|(offset, replaced)| {
+                context.level >= bridged_expiry::LEVEL
+                    && bridged_expiry::outlives(replaced, message)
+                    && self.retained.by_topic().get(&message.topic) != Some(offset)
+            });
             self.on_retained_changed(previous, effects);
         }
         let gateways = self.hubs.subscribers(&message.topic);
@@ -482,12 +488,23 @@ impl Topics {
         // Store up to two copies: one pinned in memory, and one that may move to disk with session queues.
         let (mut stored, mut sealable) = (None, None);
         for mut recipient in recipients.drain(..) {
+            let is_marked =
+                shortens_lifetime && recipient.group.is_none() && self.is_bridge(recipient.session);
+            if is_marked {
+                recipient.subscription_ids.push(bridged_expiry::MARK);
+            }
             if recipient.qos == QoS::AtMostOnce {
                 if self.bypasses_queue(&recipient, message, context) {
                     effects.push(recipient.volatile(message));
                     continue;
                 }
                 recipient.qos = self.qos_of_queued_qos0(recipient.session);
+            }
+            if is_marked {
+                let offset = self.messages.append_as(bridged_expiry::extended(message), false);
+                self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
+                self.messages.release(offset);
+                continue;
             }
             let is_pinned = recipient.group.is_some() || !self.messages.seals();
             let copy = if is_pinned { &mut stored } else { &mut sealable };
@@ -531,8 +548,11 @@ impl Topics {
     /// The QoS with which a QoS 0 message is queued. A bridge acknowledges it, so that neither a dead
     /// connection to the remote broker nor a crash of the waiting bridge's node loses it.
     fn qos_of_queued_qos0(&self, session: Incarnation) -> QoS {
-        let client_id = &self.participants.by_session()[&session].client_id;
-        if client_id.starts_with(message::BRIDGE_ID_PREFIX) { QoS::AtLeastOnce } else { QoS::AtMostOnce }
+        if self.is_bridge(session) { QoS::AtLeastOnce } else { QoS::AtMostOnce }
+    }
+
+    fn is_bridge(&self, session: Incarnation) -> bool {
+        self.participants.by_session()[&session].client_id.starts_with(message::BRIDGE_ID_PREFIX)
     }
 
     /// All recipient sessions on this shard, including one chosen member of each matching shared

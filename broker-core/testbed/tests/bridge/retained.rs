@@ -1,6 +1,7 @@
 //! The retained messages of both brokers after an outage.
 
-use super::{answer, config, connack, publishes, rule, start, suback};
+use super::{answer, config, connack, publishes, queued, rule, start, suback};
+use broker_core::FeatureLevel;
 use broker_core::codec::packet::RetainHandling;
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
@@ -13,7 +14,7 @@ fn serve(bed: &mut Testbed, remote: Remote) -> Vec<String> {
     for _ in 0..20 {
         for packet in bed.remote_receive(remote) {
             if let Packet::Publish(publish) = packet {
-                assert!(publish.retain);
+                assert!(publish.retain && publish.properties.subscription_ids.is_empty());
                 assert!(publish.properties.user.iter().all(|(name, _)| *name != ARRIVAL_PROPERTY));
                 received.push(payload(&publish));
                 if publish.id.is_some() {
@@ -132,4 +133,94 @@ fn a_correction_omits_a_forged_arrival_time() {
     bed.advance(Duration::from_secs(1));
     let remote = bed.accept(connack(true));
     assert_eq!(serve(&mut bed, remote), ["new", "old", "new"]);
+}
+
+/// Forwards the retained message "old", and ends the bridge's connection.
+fn begin_outage(bed: &mut Testbed, client: ConnId, expiry_s: Option<u32>) {
+    let mut old = retained("out/a", "old");
+    old.properties.message_expiry_s = expiry_s;
+    bed.publish(client, old);
+    let remote = bed.accept(connack(true));
+    assert_eq!(serve(bed, remote), ["old"]);
+    bed.remote_close(remote);
+    bed.advance(Duration::from_secs(1));
+}
+
+fn retained_for(payload: &str, expiry_s: u32) -> Publish {
+    Publish { retain: true, ..expiring("out/a", payload, expiry_s) }
+}
+
+#[test]
+fn updates_that_expire_during_an_outage_delete_a_value_with_a_longer_lifetime() {
+    for shape in [SINGLE, THREE] {
+        for (old_expiry_s, qos, first, expected) in [
+            (None, QOS1, "new", &[""][..]),
+            (None, QOS1, "", &[""]),
+            (None, QOS0, "new", &[""]),
+            (None, QOS0, "", &[""]),
+            (Some(3_600), QOS1, "new", &[""]),
+            (Some(20), QOS1, "new", &[]),
+            (Some(20), QOS0, "new", &[]),
+        ] {
+            let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+            begin_outage(&mut bed, client, old_expiry_s);
+            for update in [first, "newer"].map(|text| retained_for(text, 20)) {
+                match qos {
+                    QoS::AtMostOnce => bed.send(client, Packet::Publish(update)),
+                    _ => bed.publish(client, update),
+                }
+                bed.advance(Duration::from_secs(1));
+            }
+            bed.advance(Duration::from_secs(30));
+            let remote = bed.accept(connack(true));
+            assert_eq!(serve(&mut bed, remote), expected, "{shape:?} {old_expiry_s:?} {qos:?} {first:?}");
+            assert_eq!(queued(&bed), 0);
+        }
+    }
+}
+
+#[test]
+fn the_deletion_for_an_expired_update_survives_a_restart() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+        begin_outage(&mut bed, client, None);
+        bed.publish(client, retained_for("new", 20));
+        bed.restart();
+        bed.advance(Duration::from_secs(30));
+        let remote = bed.accept(connack(true));
+        assert_eq!(serve(&mut bed, remote), [""], "{shape:?}");
+    }
+}
+
+#[test]
+fn an_update_that_outlasts_the_outage_keeps_its_own_expiry() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, client) = start(shape, BridgeConfig { incoming: Vec::new(), ..config() });
+        begin_outage(&mut bed, client, None);
+        bed.publish(client, retained_for("new", 600));
+        bed.advance(Duration::from_secs(30));
+        let remote = bed.accept(connack(true));
+        let [sent] = &publishes(&mut bed, remote)[..] else { panic!("expected one message") };
+        assert_eq!(payload(sent), "new");
+        assert!(matches!(sent.properties.message_expiry_s, Some(400..=571)), "{sent:?}");
+    }
+}
+
+#[test]
+fn an_expired_update_is_dropped_without_retained_messages_or_below_level_6() {
+    for (retains, max_level) in [(false, FeatureLevel::NEWEST), (true, FeatureLevel::new(5))] {
+        let mut bed = Testbed::with(SINGLE, |node| {
+            node.max_level = max_level;
+            node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+        });
+        let client = bed.connect("client", false);
+        begin_outage(&mut bed, client, None);
+        bed.publish(client, retained_for("new", 20));
+        bed.advance(Duration::from_secs(30));
+        let mut accepted = connack(true);
+        accepted.properties.retain_available = Some(retains);
+        let remote = bed.accept(accepted);
+        assert_eq!(serve(&mut bed, remote), [""; 0]);
+        assert_eq!(queued(&bed), 0);
+    }
 }

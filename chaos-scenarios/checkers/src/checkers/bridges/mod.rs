@@ -9,7 +9,7 @@ use super::{Checker, Verdict, Violation};
 use crate::checkers::cases::{self, is_judged};
 use crate::checkers::messages::{have_equal_properties, without_timestamp};
 use crate::model::bridges::{Bridges, Connection};
-use crate::model::{Delivery, Model, Published, Sub};
+use crate::model::{Delivery, Model, Published, Sub, Write};
 use broker_core::TopicName;
 use sim::history::{Packet, Publish, Qos, What};
 
@@ -85,17 +85,31 @@ fn is_from_operator(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Del
     })
 }
 
-/// Whether `delivery` is the copy of a publish that deletes a retained message.
+/// Whether `delivery` is the copy of a publish that deletes a retained message, or stands for an expired
+/// message of another site that has replaced one with a longer lifetime.
 fn is_deletion(model: &Model<'_>, bridges: &Bridges<'_, '_>, delivery: &Delivery<'_>) -> bool {
     let maps = |topic, from| {
         let mapped = bridges.map(topic, bridges.site(from), bridges.site(delivery.client));
         mapped.is_some_and(|mapped| *mapped.text() == delivery.publish.topic)
     };
+    let deletes = |write: &Write, all: &[Write]| {
+        let Some(tag) = write.tag else { return true };
+        let outlives = |other: &Write| {
+            other.tag != write.tag
+                && !write.surely_before(other)
+                && other.expiry_s.is_none_or(|other_s| Some(other_s) >= write.expiry_s)
+        };
+        model.published.get(&tag).is_some_and(|message| {
+            bridges.crosses(message, delivery.client)
+                && model.may_have_expired(message, model.at(delivery.place))
+                && all.iter().any(outlives)
+        })
+    };
     delivery.publish.payload.is_empty()
         && model
             .writes
             .iter()
-            .any(|(topic, all)| all.iter().any(|it| it.tag.is_none() && maps(topic, it.client)))
+            .any(|(topic, all)| all.iter().any(|it| deletes(it, all) && maps(topic, it.client)))
 }
 
 /// Describes how `delivery` differs from the required copy of `message`.

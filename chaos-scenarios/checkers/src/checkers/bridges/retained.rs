@@ -3,17 +3,20 @@
 use crate::checkers::cases::{self, is_judged};
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::bridges::Bridges;
-use crate::model::{Model, Write};
+use crate::model::{Model, RecordIndex, Write};
+use broker_core::FeatureLevel;
 use broker_core::TopicName;
-use broker_core::event::Event;
+use broker_core::event::{DropReason, Event};
 use broker_core::time::Instant;
 use sim::history::{DeadLetterFate, Qos, Tag};
 use sim::scenario::{Architecture, FaultKind};
 
 /// Exemptions:
 /// - Runs that may lose acknowledged data, or whose bridges do not settle.
-/// - Topics that are written at several sites, by a will or with an expiry interval, or on which a broker has
-///   recorded a dropped or refused message.
+/// - Topics that are written at several sites or by a will, or on which a broker has recorded a dropped or
+///   refused message.
+/// - Topics with an expiry interval, except that a replaced message without one must be gone if all writes
+///   were queued, with one QoS, by a bridge at their own site and at feature level 6.
 /// - A last message that was dead-lettered, and topics with a resent dead letter, which may replace a newer
 ///   value. A deletion on a topic whose filter was removed.
 /// - A last message with QoS 0, unless it is outgoing, no node was disturbed from 2 s before it, and no
@@ -35,6 +38,9 @@ pub(in crate::checkers) const BRIDGE_RETAINED: Checker = Checker {
 
 const TOPICS: &str = "retained topics at another site";
 
+/// The feature level from which a bridge forwards an expired retained message as a deletion.
+const BRIDGED_EXPIRY: FeatureLevel = FeatureLevel::new(6);
+
 fn check_topic(
     model: &Model<'_>,
     bridges: &Bridges<'_, '_>,
@@ -50,7 +56,7 @@ fn check_topic(
     let is_unordered = |it: &Write| bridges.site(it.client) != home || it.will || it.expiry_s.is_some();
     if writes.iter().any(is_unordered) {
         cases::exempt(TOPICS, "several sites, a will or an expiry change the topic");
-        return None;
+        return check_replaced(model, bridges, topic, writes, end);
     }
     // The writes that can have produced `latest`. Several deletions look alike.
     let is_replaced =
@@ -92,6 +98,47 @@ fn check_topic(
         }
     }
     None
+}
+
+/// Finds a site that still retains a replaced message without an expiry interval.
+fn check_replaced(
+    model: &Model<'_>,
+    bridges: &Bridges<'_, '_>,
+    topic: &str,
+    writes: &[Write],
+    end: RecordIndex,
+) -> Option<Violation> {
+    let home = bridges.site(writes[0].client);
+    // Each site has its own feature level.
+    let nodes = model.scenario.topology.nodes.iter().filter(|spec| model.scenario.site_of(spec.node) == home);
+    let mut levels = nodes.filter_map(|spec| model.reported_level(spec.node, writes[0].first()));
+    let supported_from =
+        model.supported_from(BRIDGED_EXPIRY).filter(|_| levels.all(|level| level >= BRIDGED_EXPIRY))?;
+    let is_queued = |it: &Write| {
+        !it.will
+            && (bridges.site(it.client), it.qos, it.sent.len()) == (home, writes[0].qos, 1)
+            && it.qos != Qos::AtMostOnce
+            && supported_from <= model.at(it.first())
+            && it.tag.and_then(|tag| model.published.get(&tag)).is_some_and(|it| bridges.must_queue(it))
+    };
+    if !writes.iter().all(is_queued) || bridges.letters.iter().any(|letter| letter.topic == topic) {
+        return None;
+    }
+    let mut sites =
+        bridges.retained.iter().filter(|(site, _)| **site != home && (home == 0 || bridges.both_dial));
+    sites.find_map(|(site, retained)| {
+        let mapped = bridges.map(topic, home, *site)?;
+        cases::judged("expiring retained topics at another site");
+        let is_dropped = model.history.events().any(|(.., event)| {
+            matches!(event, Event::Dropped { topic: name, reason, .. }
+                if *reason != DropReason::Expired && [topic, mapped.as_str()].contains(&&**name))
+        });
+        let value = Tag::parse(retained.get(mapped.as_str())?.as_bytes())?;
+        let old = writes.iter().find(|it| it.tag == Some(value) && it.expiry_s.is_none() && !is_dropped)?;
+        let newer = writes.iter().find(|it| it.surely_done(end) && old.surely_before(it))?;
+        let what = format!("site {} retains {value} on '{mapped}', despite a later write", site + 1);
+        Some(Violation::at(model, end, what).about(value).after([old.first(), newer.first()]))
+    })
 }
 
 /// Whether a node has recorded that it dropped a message on one of `topics`, for all sessions or for a

@@ -3,6 +3,7 @@ use super::{BRIDGE_MAPPING, BRIDGE_STATE, DEAD_LETTER_JUSTIFIED};
 use crate::checkers::delivery::ACK_OWNED;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use crate::checkers::order::ORDER;
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::connection_event;
 use sim::history::{BridgeEvent, ClientNo, DeadLetterFate, Packet, Publish, Tag, What};
@@ -135,6 +136,29 @@ fn both_sites_must_retain_the_latest_message() {
         ends_with_retained(&mut builder, ["up/a", "north/up/a"], payloads);
         let holds = builder.verdict(BRIDGE_RETAINED).violation().is_none();
         assert_eq!(holds, values == [Some(1); 2], "{values:?}");
+    }
+}
+
+#[test]
+fn an_expired_message_deletes_only_the_one_that_it_has_replaced() {
+    for has_replaced in [true, false] {
+        let (mut builder, local, remote) = sites();
+        builder.push(What::Cluster {
+            node: NodeId(1),
+            level: FeatureLevel::NEWEST,
+            members: vec![NodeId(1)],
+        });
+        builder.wait_ms(20_000);
+        let old = has_replaced.then(|| builder.retains(local, "up/a"));
+        let publish = Publish { topic: "up/a".into(), qos: QOS1, id: 9, retain: true, ..Publish::default() };
+        let new = builder.publishes_with(local, Publish { expiry_s: Some(1), ..publish.clone() });
+        builder.acknowledged(local, new);
+        builder.wait_ms(2_000);
+        builder.got(remote, Packet::Publish(Publish { topic: "north/up/a".into(), ..publish }));
+        let stale = old.map(|old| String::from_utf8_lossy(&old.payload(0)).into());
+        ends_with_retained(&mut builder, ["up/a", "north/up/a"], [None, stale]);
+        assert_eq!(builder.verdict(BRIDGE_MAPPING).violation().is_none(), has_replaced);
+        assert_eq!(builder.verdict(BRIDGE_RETAINED).violation().is_some(), has_replaced);
     }
 }
 

@@ -38,7 +38,7 @@ const RETAINED: [&[&str]; 2] = [&["both/first", "up/kept", "side/kept"], &["both
 
 const WORK_MS: u64 = 9_000;
 const RECOVERY_MS: u64 = 4_000;
-const OUTAGE_MS: u64 = 1_000;
+const OUTAGE_MS: u64 = 1_500;
 
 /// The packet limit of a remote site that rejects large messages.
 const REMOTE_PACKET_BYTES_MAX: u32 = 1_000;
@@ -192,7 +192,7 @@ fn forbid(builder: &mut ScenarioBuilder, link: ClientNo, filter: String) {
 }
 
 /// Cuts the link once the nodes have recovered, when even retained QoS 0 messages must survive. Meanwhile
-/// `writer` replaces messages of each QoS by messages of each QoS.
+/// `writer` replaces messages of each QoS by messages of each QoS, and a permanent message by one that expires.
 fn add_final_outage(scenario: &mut Scenario, rng: &mut Rng, client: ClientNo, writer: ClientNo) {
     let from_ms = scenario.phases.safety_ms + RECOVERY_MS;
     scenario.phases.safety_ms = from_ms + OUTAGE_MS;
@@ -206,5 +206,10 @@ fn add_final_outage(scenario: &mut Scenario, rng: &mut Rng, client: ClientNo, wr
             writer,
             Action::Publish(spec),
         );
+    }
+    let qos = *rng.pick(&[Qos::AtLeastOnce, Qos::ExactlyOnce]);
+    for (at_ms, expiry_s) in [(from_ms - 500, None), (from_ms + 200, Some(1))] {
+        let spec = PublishSpec { expiry_s, ..PublishSpec::new("up/late/expiring", qos).retained() };
+        scenario.step(When::At(Instant::from_millis(at_ms)), writer, Action::Publish(spec));
     }
 }
