@@ -46,6 +46,10 @@ pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>
         }
     }
     by_host.values_mut().for_each(|neighbours| neighbours.sort_by_key(|device| device.user()));
+    let last_login_ms =
+        |neighbours: &[&mut Entry<'_>]| neighbours.iter().map(|device| device.record.login.time_ms).max();
+    let last_logins_ms: HashMap<_, _> =
+        by_host.iter().map(|(host, neighbours)| (*host, last_login_ms(neighbours))).collect();
     attempts.retain(|attempt| {
         let (Some(problem), Some(neighbours)) = (&attempt.problem, by_host.get_mut(attempt.host())) else {
             return false;
@@ -57,16 +61,19 @@ pub(super) fn attribute<'r>(view: &DeviceView<'r>, attempts: &mut Vec<Entry<'r>>
                     ..neighbours.partition_point(|device| device.user() <= attempt.user())
             }
         };
-        !explain(view, attempt.record, problem, &mut neighbours[candidates])
+        let has_later_login = last_logins_ms[attempt.host()] > Some(problem.time_ms);
+        !explain(view, attempt.record, problem, &mut neighbours[candidates], has_later_login)
     });
 }
 
 /// Joins the `problem` in `record` to the `candidates`. Returns whether it needs no row of its own.
+/// `has_later_login` tells whether any user has since logged in from the address.
 fn explain<'r>(
     view: &DeviceView<'r>,
     record: &DeviceRecord,
     problem: &Problem<'r>,
     candidates: &mut [&mut Entry<'r>],
+    has_later_login: bool,
 ) -> bool {
     let (errors, time_ms) = (record.history().errors, problem.time_ms);
     // Some health checks abort a handshake, so an abort only explains the absence of a device.
@@ -86,12 +93,12 @@ fn explain<'r>(
                 device.problem = Some(Problem { login: &device.record.login, ..problem.clone() });
                 return true;
             }
-            has_ceased && device.record.login.time_ms > time_ms
+            has_ceased && has_recovered(device.record, time_ms)
         }
         _ if problem.kind == Kind::Handshake => {
             let is_repaired = has_ceased
                 && is_repeated(errors)
-                && candidates.iter().any(|device| device.record.login.time_ms > time_ms);
+                && candidates.iter().any(|device| has_recovered(device.record, time_ms));
             for device in candidates.iter_mut().filter(|device| !is_repaired && is_missing(device)) {
                 if let Some(own) = &mut device.problem {
                     own.detail =
@@ -100,7 +107,17 @@ fn explain<'r>(
             }
             is_repaired
         }
-        _ => has_ceased && is_repeated(errors),
+        _ => has_ceased && is_repeated(errors) && has_later_login,
     };
     !is_error || is_repaired || view.elapsed_ms(time_ms) > ONE_OFF_RETIREMENT_MS
+}
+
+/// Whether a device has logged in after a failure at `time_ms` that can have been its own. A device whose
+/// connection worked throughout that time is only a neighbour.
+fn has_recovered(record: &DeviceRecord, time_ms: u64) -> bool {
+    let was_working = record.history().connections.iter().any(|close| {
+        let last_packet_ms = close.time_ms.saturating_sub(close.usage.idle_ms.into());
+        (last_packet_ms.saturating_sub(close.usage.active_ms.into())..last_packet_ms).contains(&time_ms)
+    });
+    record.login.time_ms > time_ms && !was_working
 }

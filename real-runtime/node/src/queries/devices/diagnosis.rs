@@ -22,7 +22,9 @@ const WAKE_MS: u32 = 10_000;
 /// A connection that has sent a packet this recently is alive. Paho reconnects after a second.
 const ALIVE_MS: u32 = 1_500;
 /// The longest pause between the connections of a reboot loop, or of two devices with one identifier.
-const LOOP_PAUSE_MAX_MS: u64 = 120_000;
+pub(super) const LOOP_PAUSE_MAX_MS: u64 = 120_000;
+/// A client with fewer messages is not expected to send more.
+pub(super) const REGULAR_PUBLISHES_MIN: u64 = 5;
 
 /// A class of problems.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -243,6 +245,11 @@ impl<'r> DeviceView<'r> {
             return Some(Problem::new(Kind::Lost, record, record.last_seen_ms, detail));
         }
         let close = record.last_disconnect.as_deref()?;
+        // The return of a crashed node is no news of its devices. Unlike a stop, a crash records no connection.
+        let is_recorded = record.history().connections.iter().any(|one| one.time_ms == close.time_ms);
+        if close.code == ReasonCode::ServerShuttingDown.code() && !is_recorded {
+            return Some(not_reconnected(record, close));
+        }
         (close.code == ReasonCode::KeepAliveTimeout.code())
             .then(|| Problem::of_incident(Kind::Lost, close, &record.login))
     }
@@ -264,7 +271,7 @@ impl<'r> DeviceView<'r> {
         let since_ms = if was_empty { last.time_ms } else { last.time_ms.max(record.login.time_ms) };
         let is_finished_command =
             || has_left_after_one_login(record) && Identifier::parse(client).is_random();
-        let is_regular = record.counts().published >= 5 && last.is_regular();
+        let is_regular = record.counts().published >= REGULAR_PUBLISHES_MIN && last.is_regular();
         (is_regular && self.elapsed_ms(since_ms) >= last.pause_max_ms() && !is_finished_command()).then(
             || {
                 let (pause, usual) =
@@ -282,8 +289,7 @@ impl<'r> DeviceView<'r> {
         }
         match record.last_disconnect.as_deref() {
             Some(close) if close.code == ReasonCode::ServerShuttingDown.code() && !sleeps(record) => {
-                let detail = format!("{}, and the device has not reconnected", close.why);
-                Some(Problem::new(Kind::Lost, record, close.time_ms, detail))
+                Some(not_reconnected(record, close))
             }
             _ => Some(silence),
         }
@@ -303,8 +309,21 @@ impl<'r> DeviceView<'r> {
     }
 
     fn active_ms(&self, record: &DeviceRecord) -> u64 {
-        if self.is_connected(record) { self.now_ms } else { record.last_seen_ms }
+        if self.is_connected(record) {
+            return self.now_ms;
+        }
+        // The refused attempts of another device with this identifier also advance `last_seen_ms`.
+        if self.foreign_attempt(record).is_some_and(|attempt| attempt.time_ms >= record.last_seen_ms) {
+            let closed_ms = record.last_disconnect.as_ref().map_or(0, |close| close.time_ms);
+            return closed_ms.max(record.login.time_ms).max(published_ms(record));
+        }
+        record.last_seen_ms
     }
+}
+
+fn not_reconnected<'r>(record: &'r DeviceRecord, close: &Incident) -> Problem<'r> {
+    let detail = format!("{}, and the device has not reconnected", close.why);
+    Problem::new(Kind::Lost, record, close.time_ms, detail)
 }
 
 /// Whether nothing has happened since an operator has cleared the record.
@@ -349,7 +368,7 @@ fn refused_attempt(record: &DeviceRecord) -> Option<&Login> {
     record.history().refused.as_deref().filter(|attempt| attempt.time_ms >= refusal.time_ms)
 }
 
-fn has_left_after_one_login(record: &DeviceRecord) -> bool {
+pub(super) fn has_left_after_one_login(record: &DeviceRecord) -> bool {
     let code = record.last_disconnect.as_ref().map(|close| close.code);
     code == Some(ReasonCode::NORMAL_DISCONNECTION.code()) && record.counts().connects == 1
 }

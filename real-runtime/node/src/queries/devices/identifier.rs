@@ -34,6 +34,17 @@ impl<'a> Identifier<'a> {
         self.suffix_chars() >= RANDOM_CHARS_MIN
     }
 
+    /// Whether the suffix has the digits of a MAC address, or of its second half.
+    pub(super) fn may_be_chip_number(self) -> bool {
+        matches!(self.suffix.len(), 6 | 12) && self.suffix.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+
+    /// Whether those digits are also in upper case, as in Tasmota's `DVES_1A2B3C`. Libraries print random
+    /// numbers in lower case.
+    pub(super) fn is_chip_number(self) -> bool {
+        self.may_be_chip_number() && self.suffix.bytes().any(|byte| byte.is_ascii_uppercase())
+    }
+
     fn suffix_chars(self) -> usize {
         self.suffix.bytes().filter(u8::is_ascii_alphanumeric).count()
     }

@@ -1,9 +1,16 @@
 //! Follows a device that draws a new client identifier at each start, so that its old records are no problem.
+//!
+//! A similar identifier alone can be another device with the same firmware. The evidence for one device is a
+//! topic or an address that no two identifiers have used at the same time, and a start right after a stop.
+//! In doubt, the problem stays.
 
 use super::DeviceView;
-use super::diagnosis::{RECOVERY_MS, is_unclean};
+use super::diagnosis::{
+    LOOP_PAUSE_MAX_MS, RECOVERY_MS, REGULAR_PUBLISHES_MIN, has_left_after_one_login, is_repeated, is_unclean,
+};
 use super::entry::Entry;
 use super::identifier::Identifier;
+use broker_core::codec::ReasonCode;
 use broker_core::internal::activity::DeviceRecord;
 use std::collections::HashMap;
 
@@ -27,21 +34,15 @@ pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [Entry<'r>]) {
     }
     for mut similar in by_prefix.into_values() {
         for_each_group(&mut similar, Entry::host, &|group| resolve_rejections(view, group));
-        for_each_group(&mut similar, Entry::user, &|of_user| {
-            if is_sequential(of_user) && may_be_random(of_user) {
-                replace_earlier(of_user);
+        // A command that somebody runs on a sensor's topic does not replace that sensor.
+        for_each_group(&mut similar, |entry| (entry.user(), is_command(entry.record)), &|of_user| {
+            let is_fixed = has_chip_numbers(of_user);
+            for_each_group(of_user, Entry::topic, &|group| follow_topic(view, group, is_fixed));
+            if !is_fixed {
+                for_each_group(of_user, Entry::host, &|group| follow_host(view, group));
+                of_user.sort_by_key(|entry| first_ms(entry.record));
+                replace_earlier(of_user, &|old, new| is_restart(old, new) && !may_be_fixed(old));
             }
-            for_each_group(of_user, Entry::topic, &|group| {
-                if !group[0].topic().is_empty() && (is_sequential(group) || may_be_random(group)) {
-                    replace_earlier(group);
-                }
-            });
-            for_each_group(of_user, Entry::host, &|group| {
-                if is_sequential(group) && may_be_random(group) {
-                    replace_earlier(group);
-                    find_reboot_loop(view, group);
-                }
-            });
         });
     }
 }
@@ -49,36 +50,101 @@ pub(super) fn apply<'r>(view: &DeviceView<'r>, entries: &mut [Entry<'r>]) {
 type Group<'e, 'r> = [&'e mut Entry<'r>];
 
 /// Visits each group of several entries that have the same `key`, sorted by their first activity.
-fn for_each_group<'e, 'r>(
+fn for_each_group<'e, 'r, K: Ord>(
     entries: &mut Group<'e, 'r>,
-    key: fn(&Entry<'r>) -> &'r str,
+    key: fn(&Entry<'r>) -> K,
     visit: &dyn Fn(&mut Group<'e, 'r>),
 ) {
     entries.sort_by_cached_key(|entry| (key(entry), first_ms(entry.record)));
     entries.chunk_by_mut(|a, b| key(a) == key(b)).filter(|group| group.len() > 1).for_each(visit);
 }
 
-/// Ends the rejections that precede a new identifier without one. If they were those of another
-/// device, its next attempt lists it again.
+/// Ends the rejections that precede a new identifier without one, at the same address. If they were those of
+/// another device, its next attempt lists it again.
 fn resolve_rejections(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
     let working = group.iter().rfind(|entry| {
         entry.record.login.is_accepted && entry.problem.as_ref().is_none_or(|own| !own.kind.is_rejection())
     });
-    let Some(repaired_ms) = working.filter(|_| may_be_random(group)).map(|entry| first_ms(entry.record))
-    else {
+    let is_generated = may_be_random(group) && !has_chip_numbers(group);
+    let Some(repaired_ms) = working.filter(|_| is_generated).map(|entry| first_ms(entry.record)) else {
         return;
     };
+    let is_shared = !is_sequential(group);
     for entry in group.iter_mut().filter(|entry| !view.is_connected(entry.record)) {
-        entry.problem.take_if(|problem| problem.kind.is_rejection() && problem.time_ms < repaired_ms);
+        let has_retried = entry.record.counts().connects == 0 && is_repeated(entry.record.history().errors);
+        if !(is_shared && (has_retried || may_be_fixed(entry))) {
+            entry.problem.take_if(|problem| problem.kind.is_rejection() && problem.time_ms < repaired_ms);
+        }
     }
 }
 
-fn replace_earlier(group: &mut Group<'_, '_>) {
-    let Some((newest, earlier)) = group.split_last_mut() else { return };
-    for entry in earlier.iter_mut().filter(|entry| entry.record.last_seen_ms <= first_ms(newest.record)) {
-        entry.is_replaced = true;
-        entry.problem.take_if(|problem| problem.kind.is_absence());
+/// Follows the identifiers that have one last topic.
+fn follow_topic(view: &DeviceView<'_>, group: &mut Group<'_, '_>, is_fixed: bool) {
+    if group[0].topic().is_empty() {
+        return;
     }
+    if is_sequential(group) {
+        replace_earlier(group, &|old, new| match is_fixed {
+            true => old.host() == new.host() && is_restart(old, new),
+            false => old.host() == new.host() || !may_be_fixed(old),
+        });
+    } else if !is_fixed && may_be_random(group) {
+        for_each_group(group, Entry::host, &|of_host| pair_restarts(view, of_host));
+    }
+}
+
+/// Follows the identifiers at one address.
+fn follow_host<'r>(view: &DeviceView<'r>, group: &mut Group<'_, 'r>) {
+    if !is_sequential(group) || !may_be_random(group) {
+        return;
+    }
+    find_reboot_loop(view, group);
+    let fails_to_start = group.last().is_some_and(|new| new.problem.is_some() && new.topic().is_empty());
+    // DHCP can give the address of a dead device to a new one, so the address alone is no evidence.
+    replace_earlier(group, &|old, new| {
+        is_restart(old, new) || ((fails_to_start || old.topic().is_empty()) && !may_be_fixed(old))
+    });
+    for_each_group(group, Entry::topic, &|of_topic| {
+        replace_earlier(of_topic, &|old, _| !old.topic().is_empty());
+    });
+}
+
+/// If `group` can be one device, replaces each entry for which `is_successor` accepts the next one.
+fn replace_earlier(group: &mut Group<'_, '_>, is_successor: &dyn Fn(&Entry<'_>, &Entry<'_>) -> bool) {
+    if is_sequential(group) && may_be_random(group) {
+        for next in 1..group.len() {
+            if is_successor(group[next - 1], group[next]) {
+                replace(group[next - 1]);
+            }
+        }
+    }
+}
+
+/// Among devices that share their topic and their address, lets each new identifier replace at most one: the
+/// last that has stopped before it.
+fn pair_restarts(view: &DeviceView<'_>, group: &mut Group<'_, '_>) {
+    let has_stopped = |entry: &Entry<'_>| entry.problem.is_some() || !view.is_connected(entry.record);
+    let mut stops = Vec::from_iter((0..group.len()).filter(|old| has_stopped(group[*old])));
+    stops.sort_by_key(|old| group[*old].record.last_seen_ms);
+    let mut stops = stops.into_iter().peekable();
+    let mut unpaired = Vec::new();
+    for new in 0..group.len() {
+        let start_ms = first_ms(group[new].record);
+        while let Some(old) = stops.next_if(|old| *old < new && group[*old].record.last_seen_ms <= start_ms) {
+            unpaired.push(old);
+        }
+        if let Some(old) = unpaired.pop()
+            && is_restart(group[old], group[new])
+            && !may_be_fixed(group[old])
+        {
+            replace(group[old]);
+        }
+    }
+}
+
+fn replace(entry: &mut Entry<'_>) {
+    entry.is_replaced = true;
+    entry.problem.take_if(|problem| problem.kind.is_absence());
 }
 
 fn find_reboot_loop<'r>(view: &DeviceView<'r>, group: &mut Group<'_, 'r>) {
@@ -100,7 +166,36 @@ fn may_be_random(group: &Group<'_, '_>) -> bool {
     group.iter().any(|entry| Identifier::parse(entry.client).may_be_random())
 }
 
+fn has_chip_numbers(group: &Group<'_, '_>) -> bool {
+    group.iter().any(|entry| Identifier::parse(entry.client).is_chip_number())
+}
+
+/// Whether the identifier has outlived a connection, or has the length of a chip's number.
+fn may_be_fixed(entry: &Entry<'_>) -> bool {
+    let identifier = Identifier::parse(entry.client);
+    !identifier.is_random() && (entry.record.counts().connects > 1 || identifier.may_be_chip_number())
+}
+
+fn is_command(record: &DeviceRecord) -> bool {
+    has_left_after_one_login(record) && record.counts().published < REGULAR_PUBLISHES_MIN
+}
+
+/// Whether `new` began within the time of a reboot, and before `old` was missed.
+fn is_restart(old: &Entry<'_>, new: &Entry<'_>) -> bool {
+    let DeviceRecord { last_seen_ms, last_publish, last_disconnect, .. } = old.record;
+    let pause_max_ms = last_publish
+        .as_ref()
+        .map_or(LOOP_PAUSE_MAX_MS, |last| last.pause_max_ms().min(last.interval_ms + LOOP_PAUSE_MAX_MS));
+    let timeout = last_disconnect
+        .as_ref()
+        .filter(|close| close.code == ReasonCode::KeepAliveTimeout.code() && close.time_ms >= *last_seen_ms);
+    let start_ms = first_ms(new.record);
+    start_ms < last_seen_ms + pause_max_ms && timeout.is_none_or(|close| start_ms <= close.time_ms)
+}
+
 /// The earliest known use of the identifier.
 fn first_ms(record: &DeviceRecord) -> u64 {
-    record.last_publish.as_ref().map_or(u64::MAX, |last| last.first_ms).min(record.login.time_ms)
+    let published_ms = record.last_publish.as_ref().map(|last| last.first_ms);
+    let closed_ms = record.history().connections.last().map(|close| close.time_ms);
+    published_ms.into_iter().chain(closed_ms).fold(record.login.time_ms, u64::min)
 }

@@ -5,7 +5,7 @@ use super::{DeviceView, Pager, Search, handshake_record_name};
 use broker_core::codec::ReasonCode::{self, KeepAliveTimeout, SessionTakenOver, Success, UnspecifiedError};
 use broker_core::event::ClientIdentity;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::internal::activity::{Activity, Close, TABLE_BYTES_MAX, Usage};
+use broker_core::internal::activity::{Activity, Close, Cursor, TABLE_BYTES_MAX, Usage};
 
 const CONN: ConnId = ConnId(1);
 
@@ -51,10 +51,31 @@ impl Lab {
     fn session(&mut self, client: Client<'_>, publishes: u32, idle_ms: u32, reason: ReasonCode) {
         self.connect(client);
         self.publish(client.0, client.0, publishes);
+        self.close(client, publishes, idle_ms, reason);
+    }
+
+    /// Runs a connection that publishes regularly to `topic`, and then breaks.
+    fn run(&mut self, client: Client<'_>, topic: &str) {
+        self.connect(client);
+        self.publish(client.0, topic, 20);
+        self.close(client, 20, 0, UnspecifiedError);
+    }
+
+    fn close(&mut self, client: Client<'_>, publishes: u32, idle_ms: u32, reason: ReasonCode) {
         self.now_ms += u64::from(idle_ms);
         let usage = Usage { publishes, active_ms: publishes * 1_000, idle_ms, may_receive: false };
         let close = Close { address: &identity(client).peer, reason, why: "closed", usage };
         self.activity.devices.on_closed(CONN, client.0, close, self.now_ms);
+    }
+
+    /// Publishes one message on a connection that stays open beside the others.
+    fn publish_beside(&mut self, client: Client<'_>, topic: &str) {
+        let conn = ConnId(2);
+        if self.activity.devices.get(client.0).is_none() {
+            self.activity.devices.on_connected(conn, &identity(client), self.now_ms);
+        }
+        self.activity.devices.on_bytes(conn, client.0, self.now_ms);
+        self.activity.on_publish(Some((conn, client.0)), topic, b"", self.now_ms);
     }
 
     fn refuse(&mut self, client: Client<'_>) {
@@ -176,6 +197,127 @@ fn random_identifiers_share_a_row_that_a_repair_removes() {
     lab.now_ms += 20_000;
     assert_eq!(lab.rows(), format!("{} silent 1", random_id(84)));
     lab.activity.devices.forget(&random_id(84), lab.now_ms);
+    assert_eq!(lab.rows(), "");
+}
+
+#[test]
+fn a_later_identifier_replaces_a_dead_one_only_on_evidence() {
+    const RANDOM: [&str; 2] = ["ESP32Client-3fa2", "ESP32Client-91c0"];
+    const CHIPS: [&str; 2] = ["DVES_1A2B3C", "DVES_708192"];
+    const LOWER_CASE_CHIPS: [&str; 2] = ["esp-1a2b3c", "esp-7f8192"];
+    const NUMBERED: [&str; 2] = ["probe-1", "probe-2"];
+    const LATE_MS: u64 = 60_000;
+    // The old identifier has the address 1 and the topic `a`. A neighbour is an address and a topic.
+    for (names, logins, neighbour, pause_ms, host, topic, is_replaced) in [
+        (RANDOM, 1, None, LATE_MS, 2, "a", true),
+        (RANDOM, 2, None, LATE_MS, 1, "a", true),
+        (RANDOM, 2, None, LATE_MS, 2, "a", false),
+        (RANDOM, 1, None, 3_000, 1, "b", true),
+        (RANDOM, 1, None, LATE_MS, 1, "b", false),
+        (RANDOM, 1, None, LATE_MS, 2, "b", false),
+        (RANDOM, 1, Some((1, "n")), LATE_MS, 1, "a", true),
+        (RANDOM, 1, Some((1, "n")), 3_000, 1, "b", false),
+        (RANDOM, 1, Some((9, "a")), LATE_MS, 1, "a", true),
+        (RANDOM, 1, Some((9, "a")), 3_000, 2, "a", false),
+        (RANDOM, 1, Some((1, "a")), 3_000, 1, "a", true),
+        (RANDOM, 1, Some((1, "a")), LATE_MS, 1, "a", false),
+        (CHIPS, 1, None, 3_000, 1, "a", true),
+        (CHIPS, 1, None, 3_000, 1, "b", false),
+        (CHIPS, 1, None, LATE_MS, 1, "a", false),
+        (CHIPS, 1, Some((1, "a")), 3_000, 1, "a", false),
+        (LOWER_CASE_CHIPS, 1, None, LATE_MS, 1, "a", true),
+        (LOWER_CASE_CHIPS, 1, None, LATE_MS, 2, "a", false),
+        (NUMBERED, 1, None, LATE_MS, 1, "a", false),
+    ] {
+        let mut lab = Lab::new();
+        let similar = format!("{}00", &names[1][..names[1].len() - 2]);
+        let report = |lab: &mut Lab| {
+            neighbour.iter().for_each(|(host, topic)| lab.publish_beside((&similar, "lab", *host), topic));
+        };
+        report(&mut lab);
+        (0..logins).for_each(|_| lab.run((names[0], "lab", 1), "a"));
+        lab.now_ms += pause_ms;
+        lab.run((names[1], "lab", host), topic);
+        report(&mut lab);
+        let expected = if is_replaced { String::new() } else { format!("{} silent 1", names[0]) };
+        assert_eq!(lab.rows(), expected, "{:?}", (names, logins, neighbour, pause_ms, host, topic));
+    }
+}
+
+#[test]
+fn a_restart_on_a_shared_topic_and_address_replaces_only_one_identifier() {
+    let mut lab = Lab::new();
+    let [dead, rebooted, new] = [10, 11, 12].map(random_id);
+    lab.connect((&rebooted, "lab", 1));
+    for _ in 0..20 {
+        lab.publish_beside((&dead, "lab", 1), "t");
+        lab.publish(&rebooted, "t", 1);
+    }
+    lab.close((&rebooted, "lab", 1), 20, 0, UnspecifiedError);
+    lab.run((&new, "lab", 1), "t");
+    assert_eq!(lab.rows(), format!("{dead} silent 1"));
+}
+
+#[test]
+fn a_command_on_the_topic_of_a_dead_sensor_does_not_replace_it() {
+    let mut lab = Lab::new();
+    let [sensor, command] = ["auto-1B4E28BA2FA111D2883F", "auto-F81D4FAE7DEC11D0A765"];
+    lab.run((sensor, "lab", 1), command);
+    lab.now_ms += 60_000;
+    lab.session((command, "lab", 1), 1, 0, Success);
+    assert_eq!(lab.rows(), format!("{sensor} silent 1"));
+}
+
+#[test]
+fn a_new_device_does_not_end_the_refusal_of_a_fixed_identifier() {
+    for (attempts, [neighbour, refused, new]) in
+        [(1, ["other", "DVES_1A2B3C", "DVES_708192"]), (3, ["board-77de", "board-3fa2", "board-91c0"])]
+    {
+        let mut lab = Lab::new();
+        lab.publish_beside((neighbour, "lab", 1), "n");
+        (0..attempts).for_each(|_| lab.refuse((refused, "lab", 1)));
+        lab.run((new, "lab", 1), "t");
+        lab.publish_beside((neighbour, "lab", 1), "n");
+        assert_eq!(lab.rows(), format!("{refused} refused 1"));
+    }
+}
+
+#[test]
+fn the_reconnect_of_a_neighbour_does_not_end_failed_handshakes() {
+    let mut lab = Lab::new();
+    let neighbour = ("neighbour", "lab", 1);
+    lab.connect(neighbour);
+    (0..3).for_each(|_| lab.fail_handshake(1));
+    lab.publish(neighbour.0, "t", 20);
+    lab.close(neighbour, 26, 0, UnspecifiedError);
+    lab.run(neighbour, "t");
+    assert_eq!(lab.rows(), "(handshake from 192.0.2.1) handshake 1");
+}
+
+#[test]
+fn attempts_with_a_foreign_identifier_end_only_with_a_login_and_spare_its_owner() {
+    let mut lab = Lab::new();
+    lab.connect(("a", "alice", 1));
+    lab.activity.devices.on_denied("a", 0x87, "no rule", lab.now_ms);
+    lab.close(("a", "alice", 1), 0, 0, UnspecifiedError);
+    lab.now_ms += 900_000;
+    (0..3).for_each(|_| lab.refuse(("a", "bbo", 2)));
+    lab.now_ms += 60_000;
+    assert_eq!(lab.rows(), "a denied 1, a refused 1");
+    lab.run(("b", "bob", 2), "t");
+    assert_eq!(lab.rows(), "a denied 1");
+}
+
+#[test]
+fn the_return_of_a_crashed_node_does_not_end_the_absence_of_its_devices() {
+    let mut lab = Lab::new();
+    lab.connect(("a", "alice", 1));
+    assert_eq!(DeviceView { reachable: &[], ..lab.view() }.problem_count(), 1);
+    let page = lab.activity.export(&mut Cursor::default());
+    lab.activity = Activity::new(NodeId(1), 2, TABLE_BYTES_MAX);
+    lab.activity.import(&page).expect("intact");
+    assert_eq!(lab.cause("a"), "node 1 has crashed, and the device has not reconnected");
+    lab.connect(("a", "alice", 1));
     assert_eq!(lab.rows(), "");
 }
 
