@@ -363,14 +363,15 @@ const TESTS = {
     await page.fill({ filter: "a/#/b" });
     await page.click("Save rule");
     await page.shows("is invalid");
-    await page.submit("Save rule", { filter, amount: "1", unit: "1" });
-    await page.lists(filter, /1 second/);
+    await page.submit("Save rule", { filter, amount: "1", unit: "1", except: "+/status\n+/log\n" });
+    await page.lists(filter, /status, .*log.*1 second/s);
     await page.lists("topic_silent", /fired.*quiet/);
     await assertReadableOnPhone();
     await page.click("Change", filter);
     await page.submit("Save rule", { amount: "90", unit: "60" });
     await page.lists(filter, /90 minutes/);
     assert.deepEqual((await read("silence/rules")).items.map(rule => [rule.filter, rule.after_s]), [[filter, 5400]]);
+    assert.deepEqual((await read("silence/rules")).items[0].except, ["+/status", "+/log"]);
     await page.click("Forget topics");
     assert.equal(await page.submit("Forget topics", { filter: topic }), "Forgot 1 topic.");
     await page.click("Remove", filter);

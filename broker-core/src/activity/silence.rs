@@ -4,6 +4,7 @@
 //! an alert that another has fired, and a restarted member does not fire it again.
 
 use super::bounded_table::{BoundedTable, Entry, Record};
+use crate::auth::covers;
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -24,9 +25,11 @@ const STARTUP_GRACE_MAX_MS: u64 = 120_000;
 pub struct SilenceRule {
     /// The watched topics.
     pub filter: TopicFilter,
+    /// The topics that this rule does not watch, although they match `filter`.
+    pub except: Vec<TopicFilter>,
     /// The pause at which the alert fires.
     pub after_ms: u64,
-    /// The rule's creation time. Earlier silence does not count.
+    /// When the rule was created, or last lost an exclusion. Earlier silence does not count.
     pub since_ms: u64,
 }
 
@@ -101,6 +104,19 @@ struct AlertState {
     is_sent: bool,
 }
 
+impl SilenceRule {
+    /// Whether the rule watches `name`, which is a topic or the rule's own filter.
+    pub fn matches(&self, name: &str) -> bool {
+        let is_excluded = || self.except.iter().any(|filter| filter.matches_text(name));
+        name == self.filter.as_str() || (self.filter.matches_text(name) && !is_excluded())
+    }
+
+    /// Whether one of the exclusions has all topics of `filter`.
+    pub fn excludes_all(&self, filter: &TopicFilter) -> bool {
+        self.except.iter().any(|wide| covers(wide, filter))
+    }
+}
+
 impl Silence {
     pub(super) fn new(bytes_max: usize) -> Self {
         Silence {
@@ -173,8 +189,14 @@ impl Silence {
                 Some(_) => state.is_expected() && *rules >> index & 1 == 1,
                 None => matched >> index & 1 == 0 && *rule.filter.as_str() == *entry.name,
             };
+            // A rule that starts anew does not resolve an active alert.
+            let silent_since_ms = match state.is_active() {
+                true => state.alert.fired_ms.saturating_sub(state.alert.after_ms),
+                false => u64::MAX,
+            };
             let exceeded = self.rules.iter().enumerate().filter(|(index, rule)| {
-                let start_ms = self.rule_starts_ms[*index].max(state.last_ms.unwrap_or(0));
+                let start_ms =
+                    self.rule_starts_ms[*index].min(silent_since_ms).max(state.last_ms.unwrap_or(0));
                 applies(*index, rule) && now_ms.saturating_sub(start_ms) >= rule.after_ms
             });
             let has_capacity = changes.fired.len() + changes.resolved.len() < CHANGES_MAX;
@@ -251,14 +273,15 @@ impl Silence {
         self.merge(topic, WatchState { last_ms: Some(now_ms), ..WatchState::default() });
     }
 
-    /// The filter of each rule.
-    pub fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
-        self.rules.iter().map(|rule| &rule.filter)
+    /// The rules, without the scan of [`Self::rules`].
+    pub fn rule_list(&self) -> &[SilenceRule] {
+        &self.rules
     }
 
-    /// Starts to watch the topic of an old message, such as a retained one, unless it is known.
+    /// Starts to watch the topic of an old message, such as a retained one, unless it is known or excluded.
     pub fn on_copy(&mut self, topic: &str, now_ms: u64) {
-        if self.table.get(topic).is_none_or(|watched| watched.state.last_ms.is_none()) {
+        if self.matches(topic) && self.table.get(topic).is_none_or(|watched| watched.state.last_ms.is_none())
+        {
             self.on_message(topic, now_ms);
         }
     }
@@ -308,7 +331,7 @@ impl SilenceChanges {
 }
 
 fn matching(rules: &[SilenceRule], topic: &str) -> u64 {
-    rules.iter().rev().fold(0, |mask, rule| mask << 1 | u64::from(rule.filter.matches_text(topic)))
+    rules.iter().rev().fold(0, |mask, rule| mask << 1 | u64::from(rule.matches(topic)))
 }
 
 fn subject(entry: &Entry<WatchedTopic>) -> SilentTopic {

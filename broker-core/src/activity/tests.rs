@@ -49,8 +49,12 @@ fn filter(text: &str) -> TopicFilter {
     TopicFilter::parse(&text.into()).expect("valid")
 }
 
+fn rule(text: &str) -> SilenceRule {
+    SilenceRule { filter: filter(text), except: Vec::new(), after_ms: 1_000, since_ms: 0 }
+}
+
 fn watching(mut activity: Activity, text: &str) -> Activity {
-    activity.set_silence_rules(vec![SilenceRule { filter: filter(text), after_ms: 1_000, since_ms: 0 }]);
+    activity.set_silence_rules(vec![rule(text)]);
     activity
 }
 
@@ -266,6 +270,30 @@ fn a_rule_without_any_message_fires_for_its_filter() {
         node.on_publish(None, "lab/1", b"", 1_500);
         assert_eq!(evaluate(&mut node, 2_000), ["", text]);
     }
+}
+
+#[test]
+fn an_exclusion_applies_only_to_its_rule_and_resolves_only_its_topics() {
+    let excluding = SilenceRule { except: vec![filter("lab/+/status")], ..rule("lab/#") };
+    let mut node = watching(member(1), "lab/#");
+    ["lab/1/t", "lab/1/status"].iter().for_each(|topic| node.on_publish(None, topic, b"1", 1));
+    assert_eq!(evaluate(&mut node, 2_000), ["lab/1/t lab/1/status", ""]);
+    node.set_silence_rules(vec![excluding, rule("lab/2/status")]);
+    ["lab/2/status", "lab/3/status"].iter().for_each(|topic| node.on_publish(None, topic, b"1", 2_000));
+    node.silence.on_copy("lab/4/status", 0);
+    assert_eq!(evaluate(&mut node, 3_000), ["lab/2/status", "lab/1/status"]);
+
+    node.set_silence_rules(vec![SilenceRule { since_ms: 4_000, ..rule("lab/#") }]);
+    assert_eq!(evaluate(&mut node, 4_999), ["", ""]);
+    assert_eq!(evaluate(&mut node, 5_000), ["lab/1/status lab/3/status", ""]);
+}
+
+#[test]
+fn a_rule_whose_topics_are_all_excluded_fires_for_its_filter() {
+    let mut node = member(1);
+    node.set_silence_rules(vec![SilenceRule { except: vec![filter("lab/+")], ..rule("lab/#") }]);
+    node.on_publish(None, "lab/status", b"1", 1);
+    assert_eq!(evaluate(&mut node, 2_000), ["lab/#", ""]);
 }
 
 #[test]

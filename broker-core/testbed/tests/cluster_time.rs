@@ -22,6 +22,7 @@ fn member(node: u32, second: u64, error_ms: i64) -> Activity {
     activity.synchronize(at(second), wall_ms(second, error_ms), 1);
     activity.set_silence_rules(vec![SilenceRule {
         filter: topic_filter("lab/+"),
+        except: Vec::new(),
         after_ms: 25_000,
         since_ms: EPOCH_MS,
     }]);

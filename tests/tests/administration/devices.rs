@@ -242,6 +242,44 @@ fn presence_topics_follow_the_access_rules_and_quote_the_identifier() {
 }
 
 #[test]
+fn a_silence_rule_excludes_topics_at_all_nodes() {
+    let nodes = secured(3);
+    let mut freezer = login(&nodes, 2, "sensor", "freezer");
+    ["lab/1/status", "lab/1/log", "lab/1/t"].iter().for_each(|topic| freezer.publish_retained(topic, "1"));
+    let watch = |except: &str| nodes.run(&format!("topics watch lab/# --after 1s {except} --config 1.toml"));
+    let await_silent = |count: usize| {
+        let has_count =
+            |list: &Value| list["items"][0]["silent"].as_array().is_some_and(|all| all.len() == count);
+        poll_until(
+            || ask(&nodes, 3, "topics watched"),
+            |list| has_count(list) && list["items"][0]["topics"] == count,
+        )
+    };
+    watch("--except lab/#/x").assert_error(2, "`except` is invalid");
+    watch("--except #").assert_error(2, "excludes every topic");
+    watch("--except lab/+/status --except lab/+/log").assert_success();
+    let rule = &await_silent(1)["items"][0];
+    assert_eq!(json!([rule["except"], rule["silent"]]), json!([["lab/+/status", "lab/+/log"], ["lab/1/t"]]));
+    let output = nodes.run("topics watched --config 2.toml").assert_success();
+    assert!(output.stdout.starts_with("filter") && !output.stdout.contains("status"), "{}", output.stdout);
+    assert_eq!(output.stderr, "note: lab/# excludes lab/+/status, lab/+/log\n");
+
+    let output = watch("--except lab/+/status").assert_success();
+    assert!(output.stdout.contains("no longer excludes lab/+/log"), "{}", output.stdout);
+    await_silent(2);
+}
+
+#[test]
+fn exclusions_are_refused_while_a_member_may_be_older() {
+    const WATCH: &str = "topics watch lab/# --after 1h --except lab/+/status --config 1.toml";
+    let mut nodes = Cluster::builder(3).shards(2).build();
+    nodes.start_nodes(&[1, 2]);
+    nodes.run(WATCH).assert_error(1, "an older member would ignore the exclusions");
+    nodes.start_all();
+    eventually(|| nodes.run(WATCH).status.success());
+}
+
+#[test]
 fn a_refused_login_is_traced_without_its_password_and_recorded_across_a_restart() {
     let mut nodes = secured(1);
     let mut trace = nodes.start("trace esp --config 1.toml");

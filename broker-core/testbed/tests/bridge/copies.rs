@@ -268,7 +268,8 @@ fn a_fetched_copy_is_no_sign_of_life() {
     for (protocol, clean_start) in FETCHING {
         let mut bed = mirror(SINGLE, protocol, clean_start);
         Diagnostics::of(bed.node_mut(1)).expect("a node").record_activity(1, TABLE_BYTES_MAX);
-        let rule = SilenceRule { filter: topic_filter("lab/+"), after_ms: 20_000, since_ms: 0 };
+        let rule =
+            SilenceRule { filter: topic_filter("lab/+"), except: Vec::new(), after_ms: 20_000, since_ms: 0 };
         activity(&mut bed).set_silence_rules(vec![rule]);
         let silent = |bed: &mut Testbed| {
             let now_ms = bed.wall().as_millis();

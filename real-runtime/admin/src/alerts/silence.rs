@@ -2,11 +2,11 @@
 
 use super::notifiers::Notifiers;
 use super::rules::quoted;
+use broker_core::TopicName;
 use broker_core::ids::ShardId;
-use broker_core::internal::activity::{SilenceChanges, SilentTopic};
+use broker_core::internal::activity::{SilenceChanges, SilenceRule, SilentTopic};
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::view::health::Health;
-use broker_core::{TopicFilter, TopicName};
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::duration;
 use quorate_common::escape::plain;
@@ -26,7 +26,7 @@ const UNKNOWN_MS: u64 = 0;
 #[derive(Default)]
 pub(super) struct RetainedScan {
     /// The rules and the led shards at the last scan.
-    scanned: (Vec<TopicFilter>, Vec<ShardId>),
+    scanned: (Vec<SilenceRule>, Vec<ShardId>),
     scanned_at: Instant,
     /// The topics of the last scan. They wait, because another member may be about to report their messages.
     found: Vec<TopicName>,
@@ -36,16 +36,16 @@ impl RetainedScan {
     pub(super) fn advance(&mut self, node: &mut dyn AlertHost, health: &Health) {
         let (now, Some(silence)) = (node.now(), node.silence()) else { return };
         let age = now.saturating_since(self.scanned_at);
-        let filters = Vec::from_iter(silence.filters().cloned());
+        let rules = silence.rule_list().to_vec();
         if age >= EXCHANGE_TIME {
             std::mem::take(&mut self.found)
                 .iter()
                 .for_each(|topic| silence.on_copy(topic.as_str(), UNKNOWN_MS));
         }
         let led = health.shards().filter(|shard| shard.leader == Some(health.node)).map(|shard| shard.group);
-        let current = (filters, led.collect());
+        let current = (rules, led.collect());
         if self.found.is_empty() && (current != self.scanned || age >= SCAN_INTERVAL) {
-            self.found = current.0.iter().flat_map(|filter| node.retained_topics(filter)).collect();
+            self.found = current.0.iter().flat_map(|rule| node.retained_topics(&rule.filter)).collect();
             (self.scanned, self.scanned_at) = (current, now);
         }
     }

@@ -2,11 +2,12 @@
 
 use super::bans::{self, Ban, BanIndex, Target};
 use super::rules::{self, RuleList};
-use super::{Entry, FileAccess, transfer, users};
+use super::{Entry, FileAccess, monitoring, transfer, users};
 use crate::auth::Passwords;
-use broker_core::TopicName;
 use broker_core::auth::Action;
+use broker_core::internal::activity::SilenceRule;
 use broker_core::internal::admin::{Settings, SettingsChange};
+use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use quorate_common::config::{self, AclAccess, AclAction, AclRule};
 use std::sync::Arc;
@@ -163,5 +164,24 @@ fn import_reproduces_the_effective_access_and_is_idempotent() {
         assert_eq!(*rules::effective(&target, &restored), [allow("replicated"), allow("file")]);
         assert_eq!(users::get(&restored, "a").is_none(), target.hash_of("a") == Some("1"));
         assert_eq!(import(&target, &restored, backup.clone()).0, []);
+    }
+}
+
+#[test]
+fn a_silence_rule_stores_exclusions_only_if_it_has_some_and_keeps_them_in_a_backup() {
+    let filter = |text: &str| TopicFilter::parse(&text.into()).expect("valid");
+    for (except, stored) in [
+        (vec![], r#"{"after_s":5,"since_ms":7}"#),
+        (vec![filter("a/+/s")], r#"{"after_s":5,"since_ms":7,"except":["a/+/s"]}"#),
+    ] {
+        let rule = SilenceRule { filter: filter("a/#"), except, after_ms: 5_000, since_ms: 7 };
+        let entry = monitoring::silence_entry(&rule.filter, Some(&rule));
+        assert_eq!(entry, ("silence/a/#".to_owned(), Some(format!("\x01{stored}").into())));
+        let (files, mut source, mut restored) =
+            (FileAccess::default(), Settings::default(), Settings::default());
+        apply(&mut source, vec![entry]);
+        let (change, _) = import(&files, &restored, transfer::export(&files, &source));
+        apply(&mut restored, change);
+        assert_eq!(monitoring::silence_rules(&restored), [rule]);
     }
 }

@@ -143,6 +143,9 @@ pub struct TopicValue {
 #[serde(deny_unknown_fields)]
 pub struct NewSilenceRule {
     pub filter: String,
+    /// Up to 32 filters of topics that the rule does not watch. They replace the rule's earlier exclusions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<String>,
     /// The pause at which the alert fires.
     pub after_s: u32,
 }
@@ -151,6 +154,9 @@ pub struct NewSilenceRule {
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SilenceRuleStatus {
     pub filter: String,
+    /// The filters of the excluded topics.
+    #[serde(default)]
+    pub except: Vec<String>,
     pub after_s: u64,
     /// The number of watched topics.
     pub topics: u64,

@@ -1,6 +1,6 @@
 //! `quorate topics`: browses the topic tree, and manages the silence rules and the upgrades of QoS 0.
 
-use crate::commands::admin::access::shared::print_change;
+use crate::commands::admin::access::shared::{notes, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::listing::{INCOMPLETE, ListLimit, counted, or_dash, print_list};
 use crate::commands::admin::render::{print_result, table};
@@ -12,6 +12,7 @@ use quorate_common::admin_types::v1::devices::{
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::duration;
 use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
 
 /// Browse the last values, and raise alerts for silent topics
 #[derive(Args)]
@@ -42,6 +43,9 @@ enum Action {
         /// The pause that raises the alert, such as 90s, 10m, 2h or 7d
         #[arg(long, value_name = "TIME", value_parser = duration::parse)]
         after: u32,
+        /// Do not watch the topics that match this filter, such as 'lab/+/status'; may be repeated
+        #[arg(long, value_name = "FILTER")]
+        except: Vec<String>,
     },
     /// List the silence rules and their silent topics
     Watched,
@@ -73,11 +77,8 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
             list(admin, &with_query("/topics", &[("parent", parent), ("search", search)]), *limit)
         }
         Action::Watched => watched(admin),
-        Action::Watch { filter, after } => {
-            let rule = NewSilenceRule { filter: filter.clone(), after_s: *after };
-            let summary =
-                format!("watching {} for a pause of {}", rule.filter, duration::format(rule.after_s.into()));
-            print_change(admin.format, &admin.connect()?.put("/silence/rules", &rule)?, &summary)
+        Action::Watch { filter, after, except } => {
+            watch(admin, &NewSilenceRule { filter: filter.clone(), except: except.clone(), after_s: *after })
         }
         Action::Unwatch { filter } => {
             let changed = admin.connect()?.delete(&with_filter("/silence/rules", filter))?;
@@ -130,6 +131,21 @@ fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failur
     })
 }
 
+fn watch(admin: &AdminOptions, rule: &NewSilenceRule) -> Result<(), Failure> {
+    let mut summary =
+        format!("watching {} for a pause of {}", rule.filter, duration::format(rule.after_s.into()));
+    if !rule.except.is_empty() {
+        summary = format!("{summary}, except {}", rule.except.join(", "));
+    }
+    let changed = admin.connect()?.put("/silence/rules", rule).map_err(|failure| {
+        match failure.to_string().contains("unknown field `except`") {
+            true => Failure::run("this node is too old for --except; upgrade and start all members"),
+            false => failure,
+        }
+    })?;
+    print_change(admin.format, &changed, &summary)
+}
+
 fn watched(admin: &AdminOptions) -> Result<(), Failure> {
     let rules: List<SilenceRuleStatus> = admin.connect()?.get("/silence/rules")?;
     print_result(admin.format, &rules, |rules| {
@@ -138,5 +154,11 @@ fn watched(admin: &AdminOptions) -> Result<(), Failure> {
             [rule.filter.clone(), duration::format(rule.after_s), rule.topics.to_string(), or_dash(silent)]
         });
         table(["filter", "after", "topics", "silent"], rows) + if rules.is_complete { "" } else { INCOMPLETE }
-    })
+    })?;
+    // The table keeps its released columns, so the exclusions go to standard error.
+    for rule in rules.items.iter().filter(|rule| !rule.except.is_empty() && !admin.format.json) {
+        let note = format!("{} excludes {}", rule.filter, rule.except.join(", "));
+        write_stderr(&format!("{}\n", notes(&[note])));
+    }
+    Ok(())
 }

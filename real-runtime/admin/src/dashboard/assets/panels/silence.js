@@ -3,7 +3,7 @@
 import { fetchJson, send } from "../api.js";
 import { openForm, withWarnings } from "../dialog.js";
 import { make, untrusted } from "../dom.js";
-import { fieldRow, selectField, textField } from "../fields.js";
+import { fieldRow, selectField, textArea, textField } from "../fields.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { count, plural } from "../numbers.js";
@@ -25,11 +25,12 @@ export function silenceRules(panel) {
   /** @type {import("../tables.js").Column<Rule>[]} */
   const columns = [
     { name: "Topic filter", cell: rule => untrusted(rule.filter) },
+    { name: "Except", cell: rule => untrusted(rule.except?.join(", ") ?? "") },
     { name: "Alert after", cell: rule => describePause(rule.after_s) },
     { name: "Topics", attributes: NUMBER, cell: rule => count(rule.topics) },
     { name: "Silent", attributes: NUMBER, cell: silentTopics },
     actionColumn((/** @type {Rule} */ rule) => [
-      adminButton("Change", () => setSilenceRule(rule.filter, rule.after_s)),
+      adminButton("Change", () => setSilenceRule(rule.filter, rule.after_s, rule.except)),
       adminButton("Remove", () => removeRule(rule)),
     ]),
   ];
@@ -53,10 +54,13 @@ export function silenceRules(panel) {
  * Opens the form for a new rule or, with its current `pause` in seconds, for an existing rule.
  * @param {string} [filter]
  * @param {number} [pause]
+ * @param {string[]} [excluded]
  */
-export function setSilenceRule(filter, pause) {
+export function setSilenceRule(filter, pause, excluded = []) {
   const { amount, unit } = splitPause(pause ?? DEFAULT_PAUSE_S);
   const hint = pause ? null : "For example lab/+/temperature. An earlier rule with this filter is replaced.";
+  const exclusions = textArea("except", "Except", { rows: 2, hint: "One filter on each line, such as lab/+/status." });
+  exclusions.querySelector("textarea")?.append(excluded.join("\n"));
   openForm({
     title: pause ? "Change the silence rule" : "Add a silence rule",
     text: "An alert names each matching topic that has had no message for this long.",
@@ -66,11 +70,13 @@ export function setSilenceRule(filter, pause) {
         textField("amount", "Alert after", { type: "number", required: true, min: 1, value: amount }),
         selectField("unit", "Unit", UNITS.map(({ seconds, name }) => [seconds, `${name}s`]), unit.seconds),
       ),
+      exclusions,
     ],
     submit: "Save rule",
-    run: async ({ filter, amount, unit }) => {
+    run: async ({ filter, amount, unit, except: lines }) => {
       const after_s = Number(amount) * Number(unit);
-      const result = await send("PUT", "silence/rules", { body: { filter, after_s } });
+      const except = lines.split(/\r?\n/).filter(line => line.trim());
+      const result = await send("PUT", "silence/rules", { body: { filter, except, after_s } });
       const ending = ` for a pause of ${describePause(after_s)}.`;
       return withWarnings(result, "Watching ", untrusted(filter), ending);
     },

@@ -53,12 +53,19 @@ pub(super) fn check_string(field: &str, value: &str) -> Result<(), ApiError> {
 
 /// Parses the field `filter`, and adds it to the audit record.
 pub(super) fn parse_filter(call: &Call, text: &str) -> Result<TopicFilter, ApiError> {
-    check_string("filter", text)?;
-    let filter = TopicFilter::parse(&text.into())
-        .map_err(|error| ApiError::bad_request(format!("`filter` is invalid: {error}")))?;
-    if filter.share().is_some() {
-        return Err(ApiError::bad_request("`filter` is a shared subscription; give only its topic filter"));
-    }
+    let filter = parse_filter_in("filter", text)?;
     call.audit(json!({ "filter": text }));
+    Ok(filter)
+}
+
+/// Parses the topic filter in `field`.
+pub(super) fn parse_filter_in(field: &str, text: &str) -> Result<TopicFilter, ApiError> {
+    check_string(field, text)?;
+    let filter = TopicFilter::parse(&text.into())
+        .map_err(|error| ApiError::bad_request(format!("`{field}` is invalid: {error}")))?;
+    if filter.share().is_some() {
+        let why = format!("`{field}` is a shared subscription; give only its topic filter");
+        return Err(ApiError::bad_request(why));
+    }
     Ok(filter)
 }

@@ -1,21 +1,26 @@
 //! The routes for silence rules and the presence topics.
 
-use super::commit::{commit, parse_filter};
+use super::commit::{commit, parse_filter, parse_filter_in};
 use crate::admin_api::activity::anti_entropy::Flush;
 use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
-use broker_core::TopicName;
-use broker_core::internal::activity::RULES_MAX;
+use broker_core::internal::activity::{RULES_MAX, SilenceRule};
+use broker_core::{FeatureLevel, TopicName};
+use hyper::StatusCode;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::devices::{
     Forgotten, NewSilenceRule, PresenceTopics, SilenceQuery, SilenceRuleStatus,
 };
-use quorate_node::access::monitoring::{self, StoredSilenceRule};
+use quorate_node::access::monitoring;
+use quorate_node::node::Node;
 use serde_json::json;
+
+/// Each new topic is compared with every exclusion.
+const EXCLUSIONS_MAX: usize = 32;
 
 type Changed = Result<Json<SettingsChanged>, ApiError>;
 
@@ -30,11 +35,11 @@ pub(in crate::admin_api::v1) async fn list_rules(
     let rules = silence.rules().map(|(rule, topics)| {
         let filter = rule.filter.as_str().to_owned();
         let matches = |name: &&String| {
-            **name == filter
-                || TopicName::parse(name.as_str().into()).is_ok_and(|topic| rule.filter.matches(&topic))
+            **name == filter || (TopicName::parse(name.as_str().into()).is_ok() && rule.matches(name))
         };
         let silent = active.iter().filter(matches).cloned().collect();
-        SilenceRuleStatus { filter, after_s: rule.after_ms / 1_000, topics: topics as u64, silent }
+        let except = rule.except.iter().map(|filter| filter.as_str().to_owned()).collect();
+        SilenceRuleStatus { filter, except, after_s: rule.after_ms / 1_000, topics: topics as u64, silent }
     });
     let items: Vec<_> = rules.collect();
     Ok(Json(List { total: items.len() as u64, items, next_cursor: None, is_complete }))
@@ -43,27 +48,59 @@ pub(in crate::admin_api::v1) async fn list_rules(
 pub(in crate::admin_api::v1) async fn set_rule(
     call: Call,
     (): (),
-    Json(rule): Json<NewSilenceRule>,
+    Json(NewSilenceRule { filter, except, after_s }): Json<NewSilenceRule>,
 ) -> Changed {
-    let (filter, after_s) = (parse_filter(&call, &rule.filter)?, rule.after_s);
+    let filter = parse_filter(&call, &filter)?;
     if after_s == 0 {
         return Err(ApiError::bad_request("`after_s` must be at least 1"));
     }
-    call.audit(json!({ "after_s": after_s }));
-    let now_ms = cluster_time_ms(call.node());
-    let changed = commit(&call, |_, settings, _| {
+    if except.len() > EXCLUSIONS_MAX {
+        let why = format!("`except` has more than {EXCLUSIONS_MAX} filters; combine some with wildcards");
+        return Err(ApiError::bad_request(why));
+    }
+    let rule = SilenceRule {
+        filter,
+        except: except.iter().map(|text| parse_filter_in("except", text)).collect::<Result<_, _>>()?,
+        after_ms: u64::from(after_s) * 1_000,
+        since_ms: cluster_time_ms(call.node()),
+    };
+    call.audit(json!({ "after_s": after_s, "except": (!except.is_empty()).then_some(&except) }));
+    if rule.excludes_all(&rule.filter) {
+        return Err(ApiError::bad_request("`except` excludes every topic of `filter`"));
+    }
+    if !except.is_empty() && !supports_exclusions(&call).await {
+        let why = "an older member would ignore the exclusions; upgrade and start all members";
+        return Err(ApiError::new(StatusCode::CONFLICT, why));
+    }
+    let changed = commit(&call, |_, settings, changed| {
         let rules = monitoring::silence_rules(settings);
-        let since_ms = match rules.iter().find(|rule| rule.filter == filter) {
-            Some(rule) => rule.since_ms,
-            None if rules.len() < RULES_MAX => now_ms,
+        let since_ms = match rules.iter().find(|old| old.filter == rule.filter) {
+            Some(old) if old.except.iter().all(|filter| rule.excludes_all(filter)) => old.since_ms,
+            // The members have not exchanged the messages of the excluded topics, so their pauses begin now.
+            Some(old) => {
+                let removed = old.except.iter().filter(|filter| !rule.excludes_all(filter));
+                let notes = removed.map(|filter| format!("the rule no longer excludes {}", filter.as_str()));
+                changed.warnings.extend(notes);
+                rule.since_ms
+            }
+            None if rules.len() < RULES_MAX => rule.since_ms,
             None => {
                 let why = format!("there are {RULES_MAX} silence rules already; combine some with wildcards");
                 return Err(ApiError::bad_request(why));
             }
         };
-        Ok(vec![monitoring::silence_entry(&filter, Some(StoredSilenceRule { after_s, since_ms }))])
+        Ok(vec![monitoring::silence_entry(&rule.filter, Some(&SilenceRule { since_ms, ..rule.clone() }))])
     });
     changed.await.map(Json)
+}
+
+/// Whether every member applies the exclusions of a silence rule.
+pub(super) async fn supports_exclusions(call: &Call) -> bool {
+    Node::await_level_raise(call.node()).await;
+    call.node()
+        .borrow()
+        .directory()
+        .is_none_or(|directory| directory.level() >= FeatureLevel::WATCH_EXCLUSIONS)
 }
 
 pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuery, (): ()) -> Changed {

@@ -3,6 +3,7 @@
 
 use super::commit::commit;
 use super::definitions::check_level;
+use super::monitoring::supports_exclusions;
 use super::revocations::member_keys;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -13,7 +14,7 @@ use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::config::bridge_configs;
 use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX};
-use quorate_node::access::{revocations, transfer};
+use quorate_node::access::{monitoring, revocations, transfer};
 use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::cell::Cell;
@@ -64,6 +65,14 @@ pub(in crate::admin_api::v1) async fn import(
     });
     let mut changed = changed.await?;
     changed.warnings.extend(definition_notes(&call, &entries).await);
+    let has_exclusions = entries
+        .iter()
+        .any(|(key, value)| monitoring::decode_rule(key, value).is_some_and(|rule| !rule.except.is_empty()));
+    if has_exclusions && !supports_exclusions(&call).await {
+        let note = "an older member would ignore the exclusions of the backup's silence rules; upgrade and \
+                    start all members";
+        changed.warnings.push(note.to_owned());
+    }
     Ok(Json(changed))
 }
 
