@@ -12,7 +12,7 @@ use std::io::{Read as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tests::tls::{TlsStream, client_config, encrypt, encrypt_with};
-use tests::{Client, Cluster, Process, Workdir, v3};
+use tests::{Client, Cluster, Process, Workdir, eventually, v3};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 
 /// An MQTT 5.0 CONNECT for the client `c`, with a retained will on the topic `will`.
@@ -133,6 +133,43 @@ fn a_deleted_crl_applies_until_the_operator_reloads() {
     assert!(!is_admitted());
     reload(&mut broker);
     assert!(is_admitted());
+}
+
+#[test]
+#[cfg_attr(not(full_campaign), ignore = "waits 30 s; needs QUORATE_CAMPAIGN=full")]
+fn an_automatic_reload_adds_revocations_and_drops_none() {
+    let dir = configure("");
+    let users = ["first", "second", "kept"];
+    users.iter().zip(1..).for_each(|(user, serial)| issue(&dir, "ca", user, serial, |_| {}));
+    write(&dir, "ca.crl", crl(&issuer(&dir, "ca"), 1).der());
+    let (mut broker, address) = start(&dir);
+    write(&dir, "ca.crl", crl(&issuer(&dir, "ca"), 2).der());
+    broker.expect_log("lack earlier entries");
+    broker.expect_log("reloaded the certificates");
+    let accepts = |user| logs_in(&mut encrypt(dir.root(), address, Some(user)));
+    assert_eq!(users.map(accepts), [false, false, true]);
+}
+
+#[test]
+fn revocations_outlast_a_restart_without_their_crl_until_the_operator_reloads() {
+    let dir = configure("");
+    issue(&dir, "ca", "stolen", 7, |_| {});
+    write(&dir, "ca.crl", crl(&issuer(&dir, "ca"), 7).der());
+    let accepts =
+        |address| ["stolen", "lamp"].map(|user| logs_in(&mut encrypt(dir.root(), address, Some(user))));
+    let (broker, _) = start(&dir);
+    eventually(|| dir.path("data/revocations").exists());
+    broker.stop();
+    std::fs::remove_file(dir.path("certs/ca.crl")).expect("the file exists");
+
+    let (mut broker, address) = start(&dir);
+    broker.await_output("lack earlier entries");
+    assert_eq!(accepts(address), [false, true]);
+    reload(&mut broker);
+    eventually(|| dir.read("data/revocations").is_empty());
+    broker.stop();
+    let (_broker, address) = start(&dir);
+    assert_eq!(accepts(address), [true, true]);
 }
 
 #[test]

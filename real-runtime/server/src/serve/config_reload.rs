@@ -154,6 +154,9 @@ impl<S: Stream> Reloader<S> {
 
     /// Reloads the certificates whenever their files have changed. Never returns.
     async fn reload_renewed_certificates(self: Rc<Self>) {
+        let lock = self.renewals.lock().await;
+        self.save_revocations().await;
+        drop(lock);
         loop {
             sleep(renewal::POLL_INTERVAL).await;
             let mut renewals = self.renewals.lock().await;
@@ -170,7 +173,15 @@ impl<S: Stream> Reloader<S> {
             apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys, trigger).await;
         self.node.borrow_mut().host_state().certificate_error =
             result.as_ref().err().map(ToString::to_string);
+        self.save_revocations().await;
         result
+    }
+
+    /// Stores the revocations in effect for the next start. The caller holds the lock on `renewals`.
+    async fn save_revocations(&self) {
+        let (files, config) = (self.keys.files(), self.config.clone());
+        let saved = spawn_blocking(move || files.revocation_record().save(&config.data)).await;
+        saved.expect("saving the revocations does not panic");
     }
 
     /// Replaces the monitoring and admin tokens if their files have changed.

@@ -176,12 +176,17 @@ pub(super) async fn apply_certificates(
     keys: &Keys,
     trigger: Trigger,
 ) -> Result<(), Failure> {
-    let read = spawn_blocking(move || KeyFiles::load_for(&config, &listeners)).await;
+    let current = keys.files();
+    let load = move || match trigger {
+        Trigger::Operator => KeyFiles::load_for(&config, &listeners),
+        Trigger::FileChange => KeyFiles::load_keeping(&config, &listeners, current.revocation_record()),
+    };
+    let read = spawn_blocking(load).await;
     let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
     let check = |files: KeyFiles| match keys.crl_lost_in(&files) {
         Some(path) if trigger == Trigger::FileChange => Err(Failure::run(format!(
-            "the revocation list (CRL) in {} is missing or older than before, which could readmit revoked \
-             certificates; restore the list, or accept the change with `quorate config reload`",
+            "the revocation list (CRL) in {} is missing or older than before; restore the list, or readmit \
+             the certificates that it has revoked with `quorate config reload`",
             path.display()
         ))),
         _ => Ok(files),

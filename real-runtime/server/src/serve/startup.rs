@@ -19,7 +19,7 @@ use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::transport::Net;
 use quorate_node::transport::admission::Admission;
 use quorate_node::transport::bridge_dialer;
-use quorate_node::transport::tls::Keys;
+use quorate_node::transport::tls::{KeyFiles, Keys, RevocationRecord};
 use quorate_node::transport::{SecureNet, SecureStream};
 use tokio::task::spawn_local;
 
@@ -72,7 +72,8 @@ pub(super) async fn prepare<N: Net + Clone + 'static>(
             .map_err(|why| Failure::run(format!("bridge {}: {why}", bridge.name)))?;
     }
     let clients = Listeners::new(config);
-    let keys = Keys::load_for(config, &clients)?;
+    let earlier = clients.with_tls().next().map(|_| RevocationRecord::load(&config.data));
+    let keys = Keys::new(KeyFiles::load_keeping(config, &clients, earlier.unwrap_or_default())?);
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");

@@ -10,6 +10,7 @@
 use super::crl_scope::CrlScope;
 use super::error::{Defect, TlsConfigError};
 use super::issuer::{self, CanonicalName};
+use super::revocation_record::{CrlIssuer, RevocationRecord};
 use super::{certificate, signatures};
 use quorate_common::text_file;
 use rustls::pki_types::pem::PemObject as _;
@@ -54,9 +55,19 @@ pub(crate) struct Revocations {
     serials: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
     #[serde(skip)]
     lists: BTreeMap<CanonicalName, Vec<CrlSummary>>,
-    /// The `SubjectPublicKeyInfo` of each configured root CA.
+    /// The name of each configured root CA, by its `SubjectPublicKeyInfo`.
     #[serde(skip)]
-    roots: BTreeSet<Vec<u8>>,
+    roots: BTreeMap<Vec<u8>, CanonicalName>,
+    /// The entries of earlier CRLs that `lists` lack, and that still apply.
+    #[serde(skip)]
+    kept: Vec<KeptEntries>,
+}
+
+#[derive(Debug)]
+struct KeptEntries {
+    name: CanonicalName,
+    issuer: CrlIssuer,
+    serials: BTreeSet<Vec<u8>>,
 }
 
 /// The properties of a CRL that are checked against a CA in a peer's certificate chain.
@@ -218,7 +229,9 @@ impl Revocations {
         let cas: Vec<_> = cas.iter().filter_map(|ca| certificate::parse(ca).ok()).collect();
         let mut revocations = Revocations::default();
         let roots = cas.iter().filter(|ca| ca.subject() == ca.issuer());
-        revocations.roots.extend(roots.map(|ca| ca.public_key().raw.to_vec()));
+        revocations
+            .roots
+            .extend(roots.map(|ca| (ca.public_key().raw.to_vec(), CanonicalName::of(ca.subject()))));
         for list in lists {
             let (parsed, file) = (list.parse()?, list.path.display());
             let summary = CrlSummary::new(&parsed, &list.path, list.verify(&parsed, &cas)?);
@@ -241,9 +254,51 @@ impl Revocations {
         Ok(revocations)
     }
 
+    /// Keeps the `earlier` revocations in effect, except those of a root CA that another one with the same
+    /// name has replaced. The new CA may reuse the serial numbers.
+    pub(super) fn keep(&mut self, earlier: RevocationRecord) {
+        for (issuer, mut serials) in earlier.0 {
+            let Ok((_, parsed)) = X509Name::from_der(&issuer.name) else { continue };
+            let name = CanonicalName::of(&parsed);
+            let is_replaced = !issuer.root_key.is_empty()
+                && !self.roots.contains_key(&issuer.root_key)
+                && self.roots.values().any(|root| *root == name);
+            if let Some(listed) = self.serials.get(&issuer.name) {
+                serials.retain(|serial| !listed.contains(serial));
+            }
+            if is_replaced || serials.is_empty() {
+                continue;
+            }
+            tracing::warn!(
+                name: "revocations_kept", target: "tls",
+                issuer = parsed.to_string(), entries = serials.len(),
+                "the revocation lists (CRLs) lack earlier entries, which still apply; restore a missing list, \
+                 or drop the entries with `quorate config reload`"
+            );
+            self.kept.push(KeptEntries { name, issuer, serials });
+        }
+    }
+
+    /// All revocations in effect.
+    pub(super) fn record(&self) -> RevocationRecord {
+        let listed = self.lists.values().flatten().map(|list| {
+            let root_key = match &list.signer {
+                Signer::Configured(key) if self.roots.contains_key(key) => key.clone(),
+                Signer::Configured(_) | Signer::Unknown { .. } => Vec::new(),
+            };
+            (CrlIssuer { name: list.encoded_issuer.clone(), root_key }, &self.serials[&list.encoded_issuer])
+        });
+        let kept = self.kept.iter().map(|kept| (kept.issuer.clone(), &kept.serials));
+        let mut record = RevocationRecord::default();
+        for (issuer, serials) in listed.chain(kept).filter(|(_, serials)| !serials.is_empty()) {
+            record.0.entry(issuer).or_default().extend(serials.iter().cloned());
+        }
+        record
+    }
+
     /// The file of a CRL whose revocations `new` has lost, because that CRL is missing or was replaced by an
-    /// older one. A newer CRL may omit entries, as a CA does for expired certificates. The CRL of a root CA
-    /// may go with that CA.
+    /// older one. That is an accident, whereas a newer CRL may omit entries, as a CA does for expired
+    /// certificates, and the CRL of a root CA may go with that CA. [`Self::keep`] covers those cases.
     pub(super) fn lost_in(&self, new: &Revocations) -> Option<&Path> {
         for (issuer, lists) in &self.lists {
             let successors = new.lists.get(issuer).map_or(&[][..], Vec::as_slice);
@@ -253,7 +308,7 @@ impl Revocations {
                 let has_successor =
                     successors.iter().any(|it| it.path == list.path && it.this_update >= list.this_update);
                 let is_distrusted = matches!(&list.signer, Signer::Configured(key)
-                    if self.roots.contains(key) && !new.roots.contains(key));
+                    if self.roots.contains_key(key) && !new.roots.contains_key(key));
                 // One file can hold several CRLs of an issuer, such as a base and a delta.
                 let in_file = |all: &[CrlSummary]| all.iter().filter(|it| it.path == list.path).count();
                 let is_renewed = has_successor && in_file(successors) >= in_file(lists);
@@ -268,17 +323,18 @@ impl Revocations {
     /// Whether a certificate of `chain` is revoked. A certificate that cannot be parsed counts as
     /// revoked, unless there is no CRL.
     pub(crate) fn has_any(&self, chain: &[CertificateDer<'_>]) -> bool {
-        !self.serials.is_empty()
+        !(self.serials.is_empty() && self.kept.is_empty())
             && chain.iter().any(|link| certificate::parse(link).map_or(true, |parsed| self.has(&parsed)))
     }
 
     /// Whether the issuer of `certificate` has revoked its serial number or its key.
     pub(crate) fn has(&self, certificate: &X509Certificate<'_>) -> bool {
         let serials = [certificate.serial.to_bytes_be(), key_serial(certificate.public_key().raw)];
-        self.lists_named(certificate.issuer()).iter().any(|list| {
-            let revoked = &self.serials[&list.encoded_issuer];
-            serials.iter().any(|serial| revoked.contains(serial))
-        })
+        let is_in = |revoked: &BTreeSet<Vec<u8>>| serials.iter().any(|serial| revoked.contains(serial));
+        let is_kept =
+            |kept: &KeptEntries| is_in(&kept.serials) && kept.name == CanonicalName::of(certificate.issuer());
+        self.lists_named(certificate.issuer()).iter().any(|list| is_in(&self.serials[&list.encoded_issuer]))
+            || self.kept.iter().any(is_kept)
     }
 
     /// Whether `issuer` has revoked the key with this `SubjectPublicKeyInfo`.
@@ -420,6 +476,24 @@ JXLz0dvZZgAPHAs=
             ("newer", emptied(1), false),
         ] {
             assert_eq!(old.lost_in(&new), is_lost.then_some(Path::new("ca.crl")), "{change}");
+        }
+    }
+
+    #[test]
+    fn earlier_revocations_apply_unless_their_root_was_replaced() {
+        let all: Vec<_> = CertificateDer::pem_slice_iter(OPENSSL.as_bytes()).flatten().collect();
+        let (ca, revoked) = all.split_at(1);
+        let lists = Crl::all_in(OPENSSL, Path::new("ca.crt")).expect("one list");
+        let record = Revocations::of(&lists, ca).expect("a valid list").record();
+        for (cas, has_new_key) in [(ca, false), (&[][..], false), (ca, true)] {
+            let mut revocations = Revocations::of(&[], cas).expect("no list");
+            if has_new_key {
+                let (_, name) = revocations.roots.pop_first().expect("the CA is a root");
+                revocations.roots.insert(vec![1], name);
+            }
+            revocations.keep(record.clone());
+            assert_eq!(revocations.has_any(revoked), !has_new_key);
+            assert_eq!(revocations.record() == record, !has_new_key);
         }
     }
 

@@ -6,6 +6,7 @@ use super::error::{InvalidCertificate, TlsConfigError};
 use super::expiry::{Expiries, Requirements};
 use super::peer_certificates::{PeerCertificate, Registry};
 use super::pem::{certificates, certified_key, pem, private_key};
+use super::revocation_record::RevocationRecord;
 use super::server_verifier::ServerVerifier;
 use super::verifier::Verifier;
 use super::{PeerKind, certificate, provider};
@@ -103,11 +104,23 @@ impl Keys {
     /// Loads the certificates of the cluster and of `listeners`.
     #[doc(hidden)]
     pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
-        KeyFiles::load_for(config, listeners).map(|files| Keys {
+        KeyFiles::load_for(config, listeners).map(Keys::new)
+    }
+
+    /// Starts with `files`.
+    #[doc(hidden)]
+    pub fn new(files: KeyFiles) -> Self {
+        Keys {
             files: Rc::new(RefCell::new(files)),
             peer_certificates: Rc::default(),
             revoked_keys: Rc::default(),
-        })
+        }
+    }
+
+    /// The files in use, for another thread.
+    #[doc(hidden)]
+    pub fn files(&self) -> KeyFiles {
+        self.files.borrow().clone()
     }
 
     /// Uses `files` for new handshakes. Existing connections stay open.
@@ -264,6 +277,16 @@ impl KeyFiles {
     /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them.
     #[doc(hidden)]
     pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
+        Self::load_keeping(config, listeners, RevocationRecord::default())
+    }
+
+    /// Like [`KeyFiles::load_for`], but the `earlier` revocations apply even if no CRL has them.
+    #[doc(hidden)]
+    pub fn load_keeping(
+        config: &Config,
+        listeners: &Listeners,
+        earlier: RevocationRecord,
+    ) -> Result<Self, TlsConfigError> {
         let servers: BTreeMap<_, _> =
             listeners.with_tls().map(|(listener, tls)| (listener.source, (listener, tls))).collect_btree();
         let paths: BTreeSet<_> =
@@ -276,7 +299,9 @@ impl KeyFiles {
         let own = servers.get(&ListenerSource::Shorthand).map(|(_, tls)| pair_of(tls));
         let member_ca = own.and(config.cluster.as_ref()).and_then(|cluster| cluster.ca.as_deref());
         let client_cas = servers.values().filter_map(|(_, tls)| tls.client_ca.as_deref());
-        let revocations = Arc::new(revocations(&pairs, &client_cas.chain(member_ca).collect_btree())?);
+        let mut revocations = revocations(&pairs, &client_cas.chain(member_ca).collect_btree())?;
+        revocations.keep(earlier);
+        let revocations = Arc::new(revocations);
         let verifier = |path, is_required| {
             TrustAnchors::load(path, &revocations)
                 .map(|cas| Verifier::new(cas, revocations.clone(), is_required))
@@ -305,6 +330,12 @@ impl KeyFiles {
         }
         files.expiries = expiries(&pairs, listeners, own.zip(member_ca))?;
         Ok(files)
+    }
+
+    /// All revocations in effect.
+    #[doc(hidden)]
+    pub fn revocation_record(&self) -> RevocationRecord {
+        self.revocations.record()
     }
 
     fn server(&self, peer_kind: PeerKind) -> Option<&Server> {

@@ -18,6 +18,7 @@ mod keys;
 mod path;
 mod peer_certificates;
 mod pem;
+mod revocation_record;
 mod server_verifier;
 pub(crate) mod signatures;
 #[cfg(test)]
@@ -36,6 +37,8 @@ pub use error::{InvalidCertificate, TlsConfigError};
 pub use expiry::{Expiries, Expiry, ExpiryKind};
 pub use keys::{KeyFiles, Keys};
 pub(super) use peer_certificates::PeerCertificate;
+#[doc(hidden)]
+pub use revocation_record::RevocationRecord;
 
 use quorate_common::config::ListenerSource;
 use rustls::crypto::{CryptoProvider, ring};
