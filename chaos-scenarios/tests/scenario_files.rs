@@ -69,6 +69,18 @@ fn a_passing_file_has_a_short_summary_in_milliseconds_and_tables_on_request() {
 }
 
 #[test]
+fn clients_that_never_connect_are_a_liveness_failure_with_status_3() {
+    let folder = tempfile::tempdir().unwrap();
+    let scenario = "duration = '1s'\nrecovery_timeout = '20s'\nnode.limits.connections_max = 1\n\
+                    client = [{ name = 'sensor', count = 2, publish = 'lab/{n}' }]";
+    std::fs::write(folder.path().join("a.toml"), scenario).unwrap();
+    let (status, text) = shell(folder.path(), "chaos run a.toml --seeds 2");
+    assert!(status == 3 && text.contains("0 violations, 2 liveness failures, 0 crashes"), "{text}");
+    let (status, text) = shell(folder.path(), "chaos replay a.toml 0");
+    assert!(status == 3 && text.contains("Converges"), "{text}");
+}
+
+#[test]
 fn the_seeded_bug_of_a_file_has_its_current_and_its_released_key() {
     for key in ["seeded_bug", "mistake"] {
         let text = format!("{key} = \"early-acknowledgement\"\n{EXAMPLE}");

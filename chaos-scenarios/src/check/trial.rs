@@ -131,6 +131,13 @@ impl Trial {
             Some(violated) if state::is_safety(violated.number) => (1, 0),
             None => (2, 0),
             Some(violated) if violated.number == CONVERGES => (5, 0),
+            // `Converges` describes a client without a connection in more detail than `Outcomes` does.
+            Some(violated)
+                if checkers::SYMPTOMS.contains(&violated.number)
+                    && checkers::is_liveness_failure(violated.number, &violated.because) =>
+            {
+                (5, 1)
+            }
             Some(violated) if checkers::SYMPTOMS.contains(&violated.number) => (4, 0),
             // An invariant that the history could not decide cites no record.
             Some(violated) => violated.because.causes.last().map_or((4, 1), |proof| (3, *proof)),
@@ -159,11 +166,7 @@ impl Trial {
     pub fn ending(&self) -> Ending {
         if self.crash.is_some() {
             Ending::Crash
-        } else if self
-            .broken
-            .iter()
-            .any(|broken| broken.number != CONVERGES && !state::is_liveness(broken.number))
-        {
+        } else if self.broken.iter().any(|it| !checkers::is_liveness_failure(it.number, &it.because)) {
             Ending::Violation
         } else if !self.broken.is_empty() {
             Ending::Liveness

@@ -87,11 +87,16 @@ impl Devices {
     }
 }
 
+impl Misreport {
+    /// The end of the description of a device that cannot connect.
+    pub const TRYING: &str = "keeps trying, but is not connected";
+}
+
 impl fmt::Display for Misreport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Misreport { device, state, view } = self;
         let Some((view, is_online)) = view else {
-            return write!(f, "device '{device}' keeps trying, but is not connected");
+            return write!(f, "device '{device}' {}", Misreport::TRYING);
         };
         let state = if *state == DeviceState::Dead { "has died" } else { "is connected" };
         let shown = match is_online {

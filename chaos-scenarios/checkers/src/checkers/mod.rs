@@ -302,6 +302,14 @@ pub fn violates_any(model: &Model<'_>, numbers: &[u8]) -> bool {
     checkers.any(|checker| (checker.check)(model).violation().is_some())
 }
 
+/// Whether a `violation` of the invariant with this `number` shows only a lack of progress.
+#[doc(hidden)]
+pub fn is_liveness_failure(number: u8, violation: &Violation) -> bool {
+    number == CONVERGES
+        || state::is_liveness(number)
+        || (number == outcomes::OUTCOMES.number && outcomes::is_trying(violation))
+}
+
 /// Whether the checker with this number can judge the run as a whole.
 #[doc(hidden)]
 pub fn applies(model: &Model<'_>, number: u8) -> bool {

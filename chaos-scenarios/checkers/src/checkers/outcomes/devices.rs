@@ -13,7 +13,7 @@ use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::time::Instant;
-use quorate_ledger::{DeviceState, Devices};
+use quorate_ledger::{DeviceState, Devices, Misreport};
 use sim::history::{Qos, Tag, What};
 use sim::scenario::FaultKind;
 
@@ -31,7 +31,6 @@ pub(super) fn first_misreport(
     end: RecordIndex,
 ) -> Option<Violation> {
     let mut devices = Devices::default();
-    add_trying(model, end, &mut devices);
     let is_administered =
         |kind: &FaultKind| matches!(kind, FaultKind::Admin { .. } | FaultKind::AdministerBridges { .. });
     let may_discard = !model.scenario.acl.is_empty()
@@ -53,12 +52,13 @@ pub(super) fn first_misreport(
     Some(Violation::at(model, end, misreport.to_string()).after(writes.map(Write::first)))
 }
 
-/// Adds the clients that still had no connection when the run ended.
-fn add_trying(model: &Model<'_>, end: RecordIndex, devices: &mut Devices) {
-    let What::End { restless } = &model.record(end).what else { return };
+/// Finds a client that still had no connection when the run ended.
+pub(super) fn first_trying(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
+    let What::End { restless } = &model.record(end).what else { return None };
     if model.history.records.iter().any(|record| matches!(record.what, What::NodeRefused { .. })) {
-        return;
+        return None;
     }
+    let mut devices = Devices::default();
     for client in restless {
         let conns = || model.conns.values().filter(|conn| conn.client == *client);
         let is_connected = conns().any(|conn| conn.accepted().is_some() && conn.closed.is_none());
@@ -67,6 +67,12 @@ fn add_trying(model: &Model<'_>, end: RecordIndex, devices: &mut Devices) {
             devices.set_state(&client.to_string(), DeviceState::Trying);
         }
     }
+    Some(Violation::at(model, end, devices.misreports().first()?.to_string()))
+}
+
+/// Whether `violation` comes from [`first_trying`].
+pub(in crate::checkers) fn is_trying(violation: &Violation) -> bool {
+    violation.statement().ends_with(Misreport::TRYING)
 }
 
 /// The state of the device that makes `writes`, and its last announcement. `None` if a single broker could

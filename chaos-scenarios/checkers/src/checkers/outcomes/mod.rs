@@ -8,6 +8,7 @@ mod readings;
 #[cfg(test)]
 mod tests;
 
+pub(super) use devices::is_trying;
 pub(crate) use readings::ledger;
 
 use super::messages::has_ordered_topics;
@@ -41,7 +42,9 @@ fn check(model: &Model<'_>) -> Verdict {
             return None;
         };
         let bridges = Bridges::of(model);
+        // A client without a connection is only a liveness failure, so it must not hide the others.
         devices::first_misreport(model, bridges.as_ref(), end)
             .or_else(|| readings::first_loss(model, bridges.as_ref(), end))
+            .or_else(|| devices::first_trying(model, end))
     })
 }

@@ -1,5 +1,6 @@
 use super::OUTCOMES;
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
+use crate::checkers::is_liveness_failure;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, WriteId};
 use sim::history::{Closer, Connect, What, Will};
@@ -80,6 +81,23 @@ fn a_client_that_keeps_trying_must_be_connected() {
     builder.closes(device, Closer::Network);
     builder.ends_with(&[device]);
     assert!(builder.violation(OUTCOMES).what.contains("keeps trying"));
+}
+
+#[test]
+fn a_client_that_keeps_trying_is_a_liveness_failure_that_hides_no_loss() {
+    for is_delivered in [true, false] {
+        let mut builder = history();
+        let [sensor, logger] = ["sensor", "logger"].map(|name| builder.durable(name));
+        builder.subscribes(logger, "a", QOS1);
+        builder.wait_ms(10);
+        let tag = builder.says(sensor, "a", QOS1);
+        if is_delivered {
+            builder.takes(logger, tag, 1);
+        }
+        builder.closes(sensor, Closer::Network);
+        builder.ends_with(&[sensor]);
+        assert_eq!(is_liveness_failure(OUTCOMES.number, &builder.violation(OUTCOMES)), is_delivered);
+    }
 }
 
 #[test]
