@@ -1,7 +1,9 @@
 //! Tests resource limits and the audit log, on real sockets.
 
 use broker_core::codec::packet::Publish;
-use tests::{Client, ConnectExt as _, Workdir, eventually, is_admitted, qos1, v3};
+use tests::{
+    Client, ConnectExt as _, Process, SERVE, Workdir, eventually, is_admitted, qos1, quorate_binary, v3,
+};
 
 #[test]
 fn connections_per_address_are_limited() {
@@ -44,6 +46,26 @@ fn memory_limit_rejects_publishes_and_new_clients_until_memory_is_freed() {
     eventually(|| is_admitted(address, "new"));
     drop((bystander, greedy));
     node.stop();
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_node_sheds_load_before_its_address_space_is_exhausted() {
+    let dir = Workdir::new();
+    dir.write("q.toml", "[limits]\nretained_bytes_max = 4000000000\n[protection]\nmemory_max_mib = 4000");
+    let mut shell = dir.program("sh", "-c");
+    shell.arg(format!("ulimit -v 1000000 && exec \"$0\" {SERVE}")).arg(quorate_binary());
+    let mut node = Process::start(&mut shell);
+    let address = node.address();
+    let mut bystander = Client::connect(address, v3("bystander"));
+    let mut greedy = Client::connect(address, v3("greedy"));
+    let payload = "x".repeat(1 << 20);
+    let is_refused = (0..1_000).any(|number| {
+        greedy.try_publish(Publish { retain: true, ..qos1(&format!("large/{number}"), &payload) }).is_err()
+    });
+    assert!(is_refused);
+    node.expect_log("memory usage has reached the limit");
+    bystander.ping();
 }
 
 #[test]

@@ -5,7 +5,6 @@ use super::topics::Topic;
 use crate::study::experiment::Layout;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::{TopicFilter, TopicName};
-use rustix::process::{Resource, getrlimit};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
@@ -18,13 +17,13 @@ const PACKET_BYTES: f64 = 500.0;
 /// The assumed limit if the host reports none.
 const DEFAULT_LIMIT_BYTES: u64 = 8 << 30;
 
-/// Three quarters of the memory of the host or the cgroup, or of the address space.
+/// Three quarters of the memory of the host or the cgroup, but at most half of the address space.
 pub(crate) fn limit_bytes() -> f64 {
     #[cfg(not(madsim))]
-    let physical = quorate_node::node::memory_monitor::limit_bytes(0).unwrap_or(DEFAULT_LIMIT_BYTES);
+    let bytes = quorate_node::node::memory_monitor::limit_bytes(0).unwrap_or(DEFAULT_LIMIT_BYTES);
     #[cfg(madsim)]
-    let physical = DEFAULT_LIMIT_BYTES;
-    getrlimit(Resource::As).current.map_or(physical, |bytes| physical.min(bytes / 4 * 3)) as f64
+    let bytes = DEFAULT_LIMIT_BYTES;
+    bytes as f64
 }
 
 /// The memory that one run needs.

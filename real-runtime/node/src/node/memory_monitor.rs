@@ -6,6 +6,7 @@ use crate::os::host_stats::anonymous_memory_bytes;
 use crate::transport::Stream;
 use broker_core::MemoryPressure;
 use quorate_common::text_file;
+use rustix::process::{Resource, getrlimit};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -29,13 +30,26 @@ const TRIM_TIME_SHARE: u32 = 50;
 const HYSTERESIS_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The memory limit in bytes: `configured_mib`, or if that is 0, three quarters of the host's
-/// memory or the cgroup limit, whichever is lower. `None` if neither can be determined.
+/// memory or the cgroup limit, whichever is lower. It never exceeds half of the address space.
+/// `None` if none of these is known.
 pub fn limit_bytes(configured_mib: u32) -> Option<u64> {
-    if configured_mib > 0 {
-        return Some(u64::from(configured_mib) << 20);
-    }
-    let available = [host_memory_bytes(), cgroup_limit_bytes(Path::new("/"))].into_iter().flatten().min()?;
-    Some(available / 4 * 3)
+    let available = || [host_memory_bytes(), cgroup_limit_bytes(Path::new("/"))].into_iter().flatten().min();
+    let wanted = match configured_mib {
+        0 => available().map(|bytes| bytes / 4 * 3),
+        _ => Some(u64::from(configured_mib) << 20),
+    };
+    // The limit counts resident memory. Code, stacks, unused capacity and fragmentation take addresses too.
+    wanted.into_iter().chain(address_space_bytes().map(|bytes| bytes / 2)).min()
+}
+
+/// The virtual memory beyond which an allocation fails, and aborts the process.
+fn address_space_bytes() -> Option<u64> {
+    // A 32-bit Linux kernel keeps 1 GiB of the addresses for itself.
+    let addressable = (usize::BITS == 32).then_some(3 << 30);
+    [addressable, getrlimit(Resource::As).current, getrlimit(Resource::Data).current]
+        .into_iter()
+        .flatten()
+        .min()
 }
 
 /// Total physical memory of the host, in bytes.

@@ -16,6 +16,7 @@ section! {
         /// subscriptions (0x97) are refused. Above the limit, QoS 1, QoS 2 and retained messages
         /// are also refused (0x97; a v3.1.1 client is disconnected), and the clients with the
         /// largest backlogs are disconnected. Caches and the memory budget of the queues are shares of it.
+        /// It is at most half of the address space: of `ulimit -v`, or of 3 GiB on a 32-bit system.
         pub memory_max_mib: u32,
         /// Maximum connections from one IP address; further connections are closed immediately.
         /// Devices behind one NAT router share its address. IPv6 addresses are counted per /64
