@@ -136,3 +136,35 @@ fn normalize_json(text: &str) -> Option<Cow<'_, str>> {
     let json = if copied == 0 { Cow::Borrowed(text) } else { Cow::Owned(edited + &text[copied..]) };
     is_json(&json).then_some(json)
 }
+
+/// Quotes the numbers in `json` that overflow or underflow a 64-bit float. Many parsers would refuse the whole
+/// export for one of them.
+pub(super) fn quote_out_of_range(json: &str) -> Cow<'_, str> {
+    let bytes = json.as_bytes();
+    let mut edited = String::new();
+    let mut copied = 0;
+    let mut at = 0;
+    let mut is_in_string = false;
+    while let Some(byte) = bytes.get(at) {
+        let start = at;
+        at += 1;
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => at += 1,
+            b'-' | b'0'..=b'9' if !is_in_string => {
+                at += bytes[at..].iter().take_while(|byte| b"0123456789+-.eE".contains(byte)).count();
+                if is_out_of_range(&json[start..at]) {
+                    edited.extend([&json[copied..start], "\"", &json[start..at], "\""]);
+                    copied = at;
+                }
+            }
+            _ => {}
+        }
+    }
+    if copied == 0 { Cow::Borrowed(json) } else { Cow::Owned(edited + &json[copied..]) }
+}
+
+fn is_out_of_range(number: &str) -> bool {
+    let mut significand = number.bytes().take_while(|byte| !matches!(byte, b'e' | b'E'));
+    significand.any(|byte| matches!(byte, b'1'..=b'9')) && !number.parse().is_ok_and(f64::is_normal)
+}

@@ -203,7 +203,7 @@ fn csv_text<'a>(cell: &'a Cell<'_>, is_raw: bool, has_decimal_comma: bool) -> Co
 fn json_text<'a>(cell: &'a Cell<'_>) -> Cow<'a, str> {
     match cell {
         Cell::Missing => "null".into(),
-        Cell::Number(json) | Cell::Json(json) => Cow::Borrowed(json),
+        Cell::Number(json) | Cell::Json(json) => cell::quote_out_of_range(json),
         Cell::Text(text) => quote(text).into(),
     }
 }

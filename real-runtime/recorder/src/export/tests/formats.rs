@@ -5,7 +5,7 @@ use crate::export::error::ExportError;
 use crate::export::{Export, Fields, Format, parse_zone};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 #[test]
 fn numbers_and_ordinary_text_are_unchanged() {
@@ -79,6 +79,22 @@ fn json_lines_keep_types_digits_and_properties() {
         "\n"
     );
     assert_eq!(fixture.export().0, expected);
+}
+
+#[test]
+fn numbers_beyond_the_range_of_a_float_are_strings_in_json() {
+    let huge = "9".repeat(400);
+    let nested = r#"{"a":[1e308,-1E+999],"b":"\"1e999","c":0.0e999}"#;
+    let mut fixture = Fixture::with_payloads(&["1e999", "1e-999", &huge, nested]);
+    assert_eq!(fixture.column("payload")[0], "1e999");
+    fixture.request.fields = Fields::Named(vec!["a.1".to_owned()]);
+    fixture.request.layout.format = Format::JsonLines;
+    let (text, _) = fixture.export();
+    let rows: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let payloads: Vec<Value> = rows.iter().map(|row| row["payload"].clone()).collect();
+    let nested = json!({"a": [1e308, "-1E+999"], "b": "\"1e999", "c": 0.0});
+    assert_eq!(payloads, [json!("1e999"), json!("1e-999"), json!(huge), nested]);
+    assert_eq!(rows[3]["a.1"], "-1E+999");
 }
 
 #[test]
