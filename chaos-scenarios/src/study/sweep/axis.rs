@@ -2,6 +2,9 @@
 
 use toml::Value;
 
+/// More parts than any valid key has. Each part becomes a nested table, which is handled recursively.
+const KEY_PARTS_MAX: usize = 16;
+
 /// One dimension of a sweep.
 #[derive(Clone, Debug)]
 pub(crate) struct Axis {
@@ -29,6 +32,9 @@ impl Axis {
     }
 
     pub(super) fn new(key: &str, list: Value) -> Result<Self, String> {
+        if key.split('.').count() > KEY_PARTS_MAX {
+            return Err(format!("a varied key has more than {KEY_PARTS_MAX} parts; remove the extra dots"));
+        }
         let values = match list {
             Value::Array(values) => values,
             value => vec![value],

@@ -136,6 +136,15 @@ fn an_invalid_combination_is_refused_with_its_values() {
 }
 
 #[test]
+fn a_deeply_nested_key_is_refused() {
+    let key = "a.".repeat(50_000) + "a";
+    for result in [plan(SITE, &[&format!("{key}=1")]), plan(&format!("{SITE}\n[vary]\n'{key}' = [1]"), &[])] {
+        let Err(error) = result else { panic!("the key was accepted") };
+        assert!(error.contains("more than 16 parts"), "{error}");
+    }
+}
+
+#[test]
 fn all_outputs_show_real_runs_beside_simulated_ones() {
     let mut results = plan(SITE, &["delay=0ms,1.5s"]).expect("valid").empty_results("abc");
     for (seed, source, ms) in
