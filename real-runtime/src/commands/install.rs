@@ -46,6 +46,14 @@ pub(crate) struct Options {
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let (folder, target) = (options.folder.clone(), options.into.clone());
+    let path = folder.join(CONFIG_FILE);
+    let text = text_file::read(&path, FILE_BYTES_MAX).map_err(|error| {
+        let remedy = match error.kind() {
+            ErrorKind::PermissionDenied => "run this command as root",
+            _ => "name a node's directory from `quorate prepare` or `quorate join`, such as lab/node-1",
+        };
+        Failure::usage(format!("cannot read {}: {error}; {remedy}", path.display()))
+    })?;
     let owner = fs::metadata(&target).map_err(|error| {
         Failure::run(format!(
             "cannot use {}: {error}; install the package first, or set up the service by hand \
@@ -53,11 +61,10 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
             target.display()
         ))
     })?;
-    let path = folder.join(CONFIG_FILE);
     let mut config = Source::read(&path)?.without_resolving_paths().checked()?;
     let mut files = input_files(&folder, &mut config)?;
     // The configuration comes last, so that it never names a missing file.
-    files.push((CONFIG_FILE.into(), redirect_outputs(&folder, &mut config)?.into_bytes()));
+    files.push((CONFIG_FILE.into(), redirect_outputs(&folder, &text, &mut config)?.into_bytes()));
     let is_first = check_installed(&target.join(CONFIG_FILE), &config)?;
     if !is_first {
         check_cluster(&folder, &target, &config)?;
@@ -138,10 +145,8 @@ fn file_name(option: &str, path: &Path) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Moves the relative output paths of `config` into [`STATE_DIR`], and returns the edited configuration file.
-fn redirect_outputs(folder: &Path, config: &mut Config) -> Result<String, Failure> {
-    let path = folder.join(CONFIG_FILE);
-    let text = text_file::read(&path, FILE_BYTES_MAX).map_err(|error| cannot("read", &path, &error))?;
+/// Moves the relative output paths of `config` into [`STATE_DIR`], and returns its edited `text`.
+fn redirect_outputs(folder: &Path, text: &str, config: &mut Config) -> Result<String, Failure> {
     let mut document: DocumentMut =
         text.parse().map_err(|error| Failure::usage(format!("cannot edit the configuration: {error}")))?;
     if config.data.is_relative() {

@@ -36,6 +36,9 @@ fn an_installed_node_writes_only_to_the_state_directory() {
 #[test]
 fn installing_abandons_no_data_and_overwrites_only_on_request() {
     let dir = prepared();
+    for line in ["nope --into missing", "lab --into etc", "lab/node-1/quorate.toml --into etc"] {
+        dir.run(&format!("install {line}")).assert_error(2, "name a node's directory");
+    }
     dir.run("install lab/node-1 --into missing").assert_error(1, "install the package first");
     dir.write("lab/node-3/data/member.toml", "");
     dir.run("install lab/node-3 --into etc").assert_error(1, "already has data");
