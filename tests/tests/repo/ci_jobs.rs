@@ -87,6 +87,10 @@ fn full_continues_after_a_failure_and_resumes_until_the_sources_change() {
         assert_eq!(run_full(&dir, "").1, "ab", "{file}");
     }
 
+    dir.write("ci/jobs.txt", "a sleep 600 & echo done\n");
+    let (left, _) = run_full(&dir, "");
+    assert!(left.status.success() && left.stdout.contains("\ndone\nci/full: a left processes"), "{left:?}");
+
     // A pass during which the sources changed counts neither for the old nor for the new sources.
     dir.write("ci/jobs.txt", "a touch edited\nb printf b >>target/started\n");
     assert_eq!(run_full(&dir, "").0.status.code(), Some(1));
