@@ -6,7 +6,7 @@ import unittest
 from pathlib import Path
 
 from checker import violations
-from harness import INTERPRETERS, Lab, Sensor, end_measurements, wait_for_readings, wait_until
+from harness import INTERPRETERS, TIMEOUT_S, Lab, Sensor, end_measurements, wait_for_readings, wait_until
 
 CASES = ["ca", "host", "password", "overflow", "reboot", "idle", "stop", "unreachable", "failing"]
 
@@ -59,6 +59,13 @@ class Sensors(unittest.TestCase):
         for sensor in self.start("portless", brokers=["127.0.0.1"]):
             sensor.expect_exit(1)
             self.assertTrue(sensor.logged("as HOST:PORT"))
+
+    def test_an_ipv6_address_in_brackets_is_reached(self) -> None:
+        for kind in INTERPRETERS:
+            with self.subTest(kind), socket.create_server(("::1", 0), family=socket.AF_INET6) as server:
+                server.settimeout(TIMEOUT_S)
+                self.start("ipv6", kinds=(kind,), brokers=[f"[::1]:{server.getsockname()[1]}"])
+                server.accept()[0].close()
 
     def test_a_failed_measurement_is_in_the_status_and_a_bug_is_in_the_log(self) -> None:
         sensors = self.start("failing", timeout_s=4)
