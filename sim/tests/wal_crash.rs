@@ -1,10 +1,10 @@
 //! The WAL on a disk that crashes: at every call, with and without a power loss, and again during
 //! recovery.
 
-use crate::support::wal::{Model, open, run_workload};
+use crate::support::wal::{Model, OPTIONS, open, run_workload};
 use broker_core::internal::base::rng::Rng;
-use broker_core::wal::WalError;
-use broker_core::wal::disk::DiskErrorKind;
+use broker_core::wal::disk::{Disk as _, DiskErrorKind};
+use broker_core::wal::{Wal, WalError, WalOptions};
 use sim::disk::SimDisk;
 
 fn is_crash(error: &WalError) -> bool {
@@ -92,6 +92,52 @@ fn a_log_survives_repeated_crashes() {
         coverage.sectors_torn > 100 && coverage.names_undone > 100 && coverage.records > 10_000,
         "{coverage:?}"
     );
+}
+
+/// Opens a WAL whose segments take several slices, and interleaves appends with slices of bulk work.
+fn run_sliced_workload(disk: &SimDisk, model: &mut Model, rng: &mut Rng) -> Result<(), WalError> {
+    let (mut wal, recovered) = Wal::open(disk.clone(), WalOptions { segment_bytes: 16 << 10, ..OPTIONS })?;
+    model.check(&recovered, wal.last_lsn());
+    assert!(!wal.disk_mut().list()?.iter().any(|name| name == "spare.tmp"));
+    wal.enable_sliced_preallocation();
+    let mut job = None;
+    for _ in 0..60 {
+        wal.append(&[model.record(usize::try_from(rng.below(4_000)).unwrap())])?;
+        wal.sync()?;
+        model.durable = model.last();
+        match (rng.below(8), &mut job) {
+            (0..3, _) => wal.preallocate_slice(4_096)?,
+            (3, None) => job = Some(wal.begin_snapshot(model.snapshot(model.last()))?),
+            (_, Some(current)) => {
+                let is_stored = wal.write_snapshot_slice(current, 700)?;
+                job.take_if(|_| is_stored);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_crash_during_sliced_work_loses_nothing_that_was_synced() {
+    let mut unfinished_spares = 0;
+    for seed in 0..100 {
+        let mut rng = Rng::from_seed(seed);
+        let disk = SimDisk::new(rng.fork("disk"));
+        let mut model = Model::default();
+        for _ in 0..6 {
+            disk.crash_after_ops(rng.below(250));
+            if let Err(error) = run_sliced_workload(&disk, &mut model, &mut rng) {
+                assert!(is_crash(&error), "{error}");
+            }
+            let kill_only = rng.chance(1, 3);
+            restart(&disk, &mut rng, kill_only);
+            unfinished_spares +=
+                disk.clone().list().unwrap().iter().filter(|name| *name == "spare.tmp").count();
+        }
+        open(&disk, &mut model).unwrap();
+    }
+    assert!(unfinished_spares > 20, "{unfinished_spares}");
 }
 
 #[derive(Debug, Default)]

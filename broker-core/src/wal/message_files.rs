@@ -7,9 +7,16 @@ use crate::base::backlog_policy::BacklogOptions;
 use crate::base::ids::{Offset, ShardId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::ops::Range;
 
 /// The name of a file while it is being written.
 const TEMPORARY: &str = "messages.tmp";
+
+/// The cost of accessing or deleting a file, as the bytes that a slow device transfers in that time.
+const ACCESS_BYTES: usize = 8 << 10;
+/// The same for the syncs of a file and its directory.
+const SYNC_BYTES: usize = 64 << 10;
 
 /// Identifies the content of a message segment. All replicas of a shard compute the same IDs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -61,11 +68,14 @@ impl Extent {
 
     /// Reads and verifies the range.
     pub(crate) fn read(self, disk: &mut impl Disk) -> Result<Bytes, DiskError> {
-        let file = self.segment.file_name();
-        let bytes = disk.read_at(&file, self.start.into(), self.len as usize)?;
+        self.verify(disk.read_at(&self.segment.file_name(), self.start.into(), self.len as usize)?)
+    }
+
+    fn verify(self, bytes: Vec<u8>) -> Result<Bytes, DiskError> {
         if self.matches(&bytes) {
             return Ok(bytes.into());
         }
+        let file = self.segment.file_name();
         let reason = format!("the checksum of {} bytes at offset {} does not match", self.len, self.start);
         Err(DiskError { call: "read_at", file, kind: DiskErrorKind::Other, reason })
     }
@@ -124,38 +134,122 @@ pub(super) fn recover(disk: &mut impl Disk) -> Result<Vec<SegmentId>, DiskError>
     Ok(names.iter().filter_map(|name| SegmentId::parse(name)).collect())
 }
 
-/// Executes a request. A full disk and an unreadable file are outcomes; all errors are fatal.
-pub(super) fn execute(
-    disk: &mut impl Disk,
-    request: SegmentRequest,
-) -> Result<Option<SegmentCompletion>, DiskError> {
-    Ok(match request {
-        SegmentRequest::Write(id, bytes) => match write(disk, id, &bytes) {
-            Ok(()) => Some(SegmentCompletion::Written(id)),
-            Err(error) if error.is_refusal() => {
-                remove(disk, [TEMPORARY.to_owned()])?;
-                Some(SegmentCompletion::Refused(id))
-            }
-            Err(error) => return Err(error),
-        },
-        SegmentRequest::Read(extent) => match extent.read(disk) {
-            Err(error) if error.kind == DiskErrorKind::Crashed => return Err(error),
-            result => Some(SegmentCompletion::Read(extent, result.map_err(|error| error.reason))),
-        },
-        SegmentRequest::Remove(ids) => {
-            remove(disk, ids.into_iter().map(SegmentId::file_name))?;
-            None
-        }
-    })
+/// The requests that a driver has accepted. They are executed in order, and a large one in several slices.
+#[derive(Debug, Default)]
+pub struct SegmentQueue {
+    requests: VecDeque<SegmentRequest>,
+    /// The progress of the first request, in bytes or in deleted files.
+    done: usize,
+    /// The bytes that the first request has read.
+    read: Vec<u8>,
 }
 
-fn write(disk: &mut impl Disk, id: SegmentId, bytes: &[u8]) -> Result<(), DiskError> {
-    disk.create(TEMPORARY, 0)?;
-    disk.write_at(TEMPORARY, 0, bytes)?;
+impl SegmentQueue {
+    /// Queues a request.
+    pub fn push(&mut self, request: SegmentRequest) {
+        self.requests.push_back(request);
+    }
+
+    /// Whether all requests are finished.
+    pub fn is_empty(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// Executes requests until they have cost `budget` bytes. A full disk and an unreadable file are
+    /// outcomes; all errors are fatal.
+    pub(super) fn execute(
+        &mut self,
+        disk: &mut impl Disk,
+        mut budget: usize,
+    ) -> Result<Vec<SegmentCompletion>, DiskError> {
+        let mut completions = Vec::new();
+        while budget > 0
+            && let Some(request) = self.requests.pop_front()
+        {
+            let (total, unit_bytes, overhead_bytes) = match &request {
+                SegmentRequest::Write(_, bytes) => (bytes.len(), 1, SYNC_BYTES),
+                SegmentRequest::Read(extent) => (extent.len as usize, 1, ACCESS_BYTES),
+                SegmentRequest::Remove(ids) => (ids.len(), ACCESS_BYTES, SYNC_BYTES),
+            };
+            let part = self.done..self.done + (total - self.done).min(budget.div_ceil(unit_bytes));
+            budget = budget.saturating_sub(part.len() * unit_bytes + overhead_bytes);
+            self.done = part.end;
+            let completion = match &request {
+                SegmentRequest::Write(id, bytes) => write_part(disk, *id, bytes, part)?,
+                SegmentRequest::Read(extent) => self.read_part(disk, *extent, part)?,
+                SegmentRequest::Remove(ids) => {
+                    remove(disk, ids[part].iter().map(|id| id.file_name()))?;
+                    None
+                }
+            };
+            if completion.is_none() && self.done < total {
+                self.requests.push_front(request);
+            } else {
+                self.done = 0;
+                completions.extend(completion);
+            }
+        }
+        Ok(completions)
+    }
+
+    fn read_part(
+        &mut self,
+        disk: &mut impl Disk,
+        extent: Extent,
+        part: Range<usize>,
+    ) -> Result<Option<SegmentCompletion>, DiskError> {
+        let offset = u64::from(extent.start) + part.start as u64;
+        let earlier = std::mem::take(&mut self.read);
+        let read = disk.read_at(&extent.segment.file_name(), offset, part.len());
+        let read = read.map(|bytes| if earlier.is_empty() { bytes } else { append(earlier, &bytes) });
+        let result = match read {
+            Ok(bytes) if part.end < extent.len as usize => {
+                self.read = bytes;
+                return Ok(None);
+            }
+            Ok(bytes) => extent.verify(bytes),
+            Err(error) if error.kind == DiskErrorKind::Crashed => return Err(error),
+            Err(error) => Err(error),
+        };
+        Ok(Some(SegmentCompletion::Read(extent, result.map_err(|error| error.reason))))
+    }
+}
+
+fn append(mut bytes: Vec<u8>, later: &[u8]) -> Vec<u8> {
+    bytes.extend_from_slice(later);
+    bytes
+}
+
+fn write_part(
+    disk: &mut impl Disk,
+    id: SegmentId,
+    bytes: &[u8],
+    part: Range<usize>,
+) -> Result<Option<SegmentCompletion>, DiskError> {
+    match write(disk, id, bytes, part) {
+        Ok(is_complete) => Ok(is_complete.then_some(SegmentCompletion::Written(id))),
+        Err(error) if error.is_refusal() => {
+            remove(disk, [TEMPORARY.to_owned()])?;
+            Ok(Some(SegmentCompletion::Refused(id)))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Writes and syncs a part of `bytes`. Returns whether the file is complete.
+fn write(disk: &mut impl Disk, id: SegmentId, bytes: &[u8], part: Range<usize>) -> Result<bool, DiskError> {
+    let is_last = part.end == bytes.len();
+    if part.start == 0 {
+        disk.create(TEMPORARY, 0)?;
+    }
+    disk.write_at(TEMPORARY, part.start as u64, &bytes[part])?;
     // Sync before the rename, or a crash could leave a torn file under the final name.
     disk.sync(TEMPORARY)?;
-    disk.rename(TEMPORARY, &id.file_name())?;
-    disk.sync_dir()
+    if is_last {
+        disk.rename(TEMPORARY, &id.file_name())?;
+        disk.sync_dir()?;
+    }
+    Ok(is_last)
 }
 
 fn remove(disk: &mut impl Disk, names: impl IntoIterator<Item = String>) -> Result<(), DiskError> {
@@ -166,4 +260,77 @@ fn remove(disk: &mut impl Disk, names: impl IntoIterator<Item = String>) -> Resu
         }
     }
     disk.sync_dir()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        Bytes, Disk, DiskError, Offset, SegmentCompletion, SegmentId, SegmentQueue, SegmentRequest, ShardId,
+    };
+
+    /// A disk on which every file has the same content. It counts the bytes read and the files deleted.
+    struct CountingDisk {
+        content: Bytes,
+        count: usize,
+    }
+
+    impl Disk for CountingDisk {
+        fn read_at(&mut self, _: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
+            self.count += len;
+            Ok(self.content.iter().skip(offset as usize).take(len).copied().collect())
+        }
+        fn remove(&mut self, _: &str) -> Result<(), DiskError> {
+            self.count += 1;
+            Ok(())
+        }
+        fn sync_dir(&mut self) -> Result<(), DiskError> {
+            Ok(())
+        }
+        fn list(&mut self) -> Result<Vec<String>, DiskError> {
+            unreachable!()
+        }
+        fn create(&mut self, _: &str, _: u64) -> Result<(), DiskError> {
+            unreachable!()
+        }
+        fn len(&mut self, _: &str) -> Result<u64, DiskError> {
+            unreachable!()
+        }
+        fn write_at(&mut self, _: &str, _: u64, _: &[u8]) -> Result<(), DiskError> {
+            unreachable!()
+        }
+        fn sync(&mut self, _: &str) -> Result<(), DiskError> {
+            unreachable!()
+        }
+        fn rename(&mut self, _: &str, _: &str) -> Result<(), DiskError> {
+            unreachable!()
+        }
+    }
+
+    #[test]
+    fn reads_and_deletions_are_sliced() {
+        let content: Bytes = (0..=250).cycle().take(100_000).collect();
+        let id = SegmentId {
+            shard: ShardId(0),
+            first: Offset(0),
+            len: 100_000,
+            checksum: crc32c::crc32c(&content),
+        };
+        let run = |content: Bytes, request| {
+            let mut disk = CountingDisk { content, count: 0 };
+            let mut queue = SegmentQueue::default();
+            queue.push(request);
+            let mut counts = Vec::new();
+            let mut completions = Vec::new();
+            while !queue.is_empty() {
+                completions.extend(queue.execute(&mut disk, 40_000).expect("the disk works"));
+                counts.push(std::mem::take(&mut disk.count));
+            }
+            (counts, completions)
+        };
+        let read = SegmentRequest::Read(id.whole());
+        let intact = SegmentCompletion::Read(id.whole(), Ok(content.clone()));
+        assert!(run(content.clone(), read.clone()) == (vec![40_000, 40_000, 20_000], vec![intact]));
+        assert!(matches!(run(content.slice(..50_000), read).1[..], [SegmentCompletion::Read(_, Err(_))]));
+        assert_eq!(run(content, SegmentRequest::Remove(vec![id; 12])), (vec![5, 5, 2], Vec::new()));
+    }
 }

@@ -68,6 +68,8 @@ pub(super) struct Files {
     pub(super) spares: Vec<String>,
     /// Whether the temporary file of an unfinished snapshot exists.
     pub(super) temporary: bool,
+    /// Whether the temporary file of an unfinished spare exists.
+    pub(super) unfinished_spare: bool,
 }
 
 impl Files {
@@ -82,6 +84,8 @@ impl Files {
                 files.spares.push(name);
             } else if name == snapshot::TEMPORARY {
                 files.temporary = true;
+            } else if name == space::TEMPORARY {
+                files.unfinished_spare = true;
             }
         }
         Ok(files)

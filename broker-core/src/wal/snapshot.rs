@@ -14,8 +14,8 @@ use bytes::Bytes;
 
 /// The file name of a snapshot while it is being written.
 pub(super) const TEMPORARY: &str = "snapshot.tmp";
-/// Bytes written and synced per step. Bounds the time for which a step blocks appends.
-const STEP_BYTES: usize = 1 << 20;
+/// The bytes after which a step of whole chunks ends.
+pub(super) const STEP_BYTES: usize = 1 << 20;
 const CHUNK_HEADER_BYTES: usize = 8;
 
 /// A snapshot that is being written incrementally, interleaved with appends.
@@ -24,8 +24,10 @@ pub struct SnapshotJob {
     snapshot: Snapshot,
     /// Identifies this snapshot job. The job was abandoned if the WAL's current job number differs.
     number: u64,
-    /// The index of the next chunk to write.
+    /// The index of the next chunk to encode.
     chunk: usize,
+    /// The encoded bytes that did not fit into the last step.
+    unwritten: Bytes,
     /// Bytes written so far.
     offset: u64,
 }
@@ -43,13 +45,32 @@ impl SnapshotJob {
         let numbers = [snapshot.upto.0, snapshot.chunks.len() as u64, bytes];
         let header = Header { kind: Kind::Snapshot, identity, numbers }.encode();
         disk.write_at(TEMPORARY, 0, &header)?;
-        Ok(SnapshotJob { snapshot, number, chunk: 0, offset: HEADER_BYTES as u64 })
+        Ok(SnapshotJob { snapshot, number, chunk: 0, unwritten: Bytes::new(), offset: HEADER_BYTES as u64 })
     }
 
-    /// Writes and syncs about one megabyte. Returns true when all chunks are written.
-    pub(super) fn step<D: Disk>(&mut self, disk: &mut D) -> Result<bool, DiskError> {
-        let mut step = Vec::new();
-        while step.len() < threshold!(SnapshotStepBytes, STEP_BYTES) {
+    /// Writes and syncs the next chunks, until they reach `bytes_min`. Their bytes beyond `bytes_max` are left
+    /// for the next step. Returns true when all chunks are written.
+    pub(super) fn step<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        bytes_min: usize,
+        bytes_max: usize,
+    ) -> Result<bool, DiskError> {
+        if self.unwritten.len() < bytes_min {
+            self.encode_chunks(bytes_min);
+        }
+        let step = self.unwritten.split_to(self.unwritten.len().min(bytes_max));
+        if !step.is_empty() {
+            disk.write_at(TEMPORARY, self.offset, &step)?;
+            self.offset += step.len() as u64;
+        }
+        disk.sync(TEMPORARY)?;
+        Ok(self.chunk == self.snapshot.chunks.len() && self.unwritten.is_empty())
+    }
+
+    fn encode_chunks(&mut self, bytes_min: usize) {
+        let mut step = self.unwritten.to_vec();
+        while step.len() < bytes_min {
             let Some(chunk) = self.snapshot.chunks.get_mut(self.chunk) else { break };
             // Free each chunk as it is written. Freeing them all at the end would cause a long
             // pause.
@@ -60,12 +81,7 @@ impl SnapshotJob {
             step.extend_from_slice(&chunk);
             self.chunk += 1;
         }
-        if !step.is_empty() {
-            disk.write_at(TEMPORARY, self.offset, &step)?;
-            self.offset += step.len() as u64;
-        }
-        disk.sync(TEMPORARY)?;
-        Ok(self.chunk == self.snapshot.chunks.len())
+        self.unwritten = step.into();
     }
 
     pub(super) fn number(&self) -> u64 {

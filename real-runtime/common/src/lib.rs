@@ -20,6 +20,7 @@ pub mod output;
 pub mod quantity;
 pub mod released;
 pub mod secret;
+pub mod sliced_writer;
 pub mod svg;
 pub mod table;
 pub mod text_file;

@@ -4,6 +4,7 @@
 //! Every reader takes the path `/dev/env/NAME` as the value of the environment variable `NAME`, unless
 //! such a file exists. A secret from the environment therefore never becomes part of the configuration.
 
+use crate::sliced_writer::SlicedWriter;
 use std::env;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Cursor, ErrorKind, Read, Write as _};
@@ -142,7 +143,7 @@ pub fn remove_temporaries(dir: &Path, name: &str) -> io::Result<()> {
 }
 
 fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     if let Some(old) = old {
         let new = file.metadata()?;
         if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
@@ -150,7 +151,7 @@ fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::
         }
         file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
     }
-    file.write_all(text.as_bytes())?;
+    SlicedWriter::new(&file, || file.sync_data()).write_all(text.as_bytes())?;
     file.sync_all()
 }
 

@@ -95,7 +95,7 @@ impl<D: Disk> Wal<D> {
             && !self.space.is_write_refused()
         {
             self.sync_frames()?;
-            self.begin_segment(self.last.next(), 0)?;
+            self.begin_segment(self.last.next(), 0, 0)?;
             self.release_fallback()?;
             self.space.allocate_reserve(&mut self.disk)?;
         }

@@ -4,6 +4,7 @@ mod compaction;
 mod opening;
 mod rewrite;
 mod scrub;
+mod slices;
 
 pub use opening::ScannedWal;
 pub use scrub::Scrub;
@@ -13,7 +14,7 @@ use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot};
 use super::disk::{Disk, DiskError};
 use super::error::WalError;
 use super::frame::{self, ATTEST_BYTES};
-use super::message_files::{self, SegmentCompletion, SegmentId, SegmentRequest};
+use super::message_files::{self, SegmentCompletion, SegmentId, SegmentQueue, SegmentRequest};
 use super::segment::DATA_START;
 use super::snapshot::{self, SnapshotJob};
 use super::space::Space;
@@ -229,9 +230,18 @@ impl<D: Disk> Wal<D> {
     /// # Panics
     /// If `job` was abandoned, for example because another snapshot was started.
     pub fn step_snapshot(&mut self, job: &mut SnapshotJob) -> Result<bool, WalError> {
+        self.advance_snapshot(job, threshold!(SnapshotStepBytes, snapshot::STEP_BYTES), usize::MAX)
+    }
+
+    fn advance_snapshot(
+        &mut self,
+        job: &mut SnapshotJob,
+        bytes_min: usize,
+        bytes_max: usize,
+    ) -> Result<bool, WalError> {
         assert_eq!(job.number(), self.snapshot_job, "this snapshot job was superseded by a later one");
         self.guard_snapshot(|wal| {
-            let written = job.step(&mut wal.disk)?;
+            let written = job.step(&mut wal.disk, bytes_min, bytes_max)?;
             if written {
                 wal.finalize_snapshot(job)?;
             } else {
@@ -252,7 +262,9 @@ impl<D: Disk> Wal<D> {
     #[doc(hidden)]
     pub fn execute(&mut self, request: SegmentRequest) -> Result<Option<SegmentCompletion>, WalError> {
         let is_read = matches!(request, SegmentRequest::Read(_));
-        let completion = self.guard(|wal| message_files::execute(&mut wal.disk, request))?;
+        let mut queue = SegmentQueue::default();
+        queue.push(request);
+        let completion = self.guard(|wal| queue.execute(&mut wal.disk, usize::MAX))?.pop();
         if !is_read {
             self.refresh_free_space();
         }
@@ -330,14 +342,15 @@ impl<D: Disk> Wal<D> {
     fn append_frames(&mut self, records: &[Record]) -> Result<usize, DiskError> {
         let begun = self.last;
         let mut written = begun;
-        for record in records {
+        for (index, record) in records.iter().enumerate() {
             assert_eq!(record.lsn, self.last.next(), "LSNs must be consecutive");
             let frame = frame::frame_bytes(record.body.len());
             if self.segment_bytes_left() < self.frames.len() + frame {
                 self.write_records(&mut written)?;
                 // Sync before the rollover: recovery takes a later segment as proof that this one is durable.
                 self.sync_frames()?;
-                if written.next() != record.lsn || !self.begin_segment(record.lsn, frame)? {
+                let batch = records[index..].iter().map(|record| frame::frame_bytes(record.body.len())).sum();
+                if written.next() != record.lsn || !self.begin_segment(record.lsn, frame, batch)? {
                     break;
                 }
             }
@@ -351,10 +364,10 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Rolls over to a new segment that can hold a frame of `frame` bytes. Returns false if the
-    /// disk has no space for one. All records must be durable.
-    fn begin_segment(&mut self, first: Lsn, frame: usize) -> Result<bool, DiskError> {
+    /// disk has no space for one. All records must be durable. See [`Space::add_segment`] for `batch`.
+    fn begin_segment(&mut self, first: Lsn, frame: usize, batch: usize) -> Result<bool, DiskError> {
         self.release_fallback_if_low()?;
-        let is_added = self.space.add_segment(&mut self.disk, first, frame)?;
+        let is_added = self.space.add_segment(&mut self.disk, first, frame, batch)?;
         marker!(WalSegmentAdded, if is_added);
         if is_added {
             self.end = DATA_START;

@@ -82,7 +82,7 @@ impl<D: Disk> ScannedWal<D> {
 fn begin<D: Disk>(mut disk: D, options: WalOptions, files: Files) -> Result<Wal<D>, DiskError> {
     let identity = Identity { data: options.data_id, node: options.node };
     let mut space = clean(&mut disk, identity, options.segment_bytes, files)?;
-    if !space.add_segment(&mut disk, Lsn(1), 0)? {
+    if !space.add_segment(&mut disk, Lsn(1), 0, 0)? {
         return Err(space.last_refusal.expect("a failed segment allocation implies a disk error"));
     }
     let report = RecoveryReport { segments: 1, ..RecoveryReport::default() };
@@ -168,6 +168,9 @@ fn clean<D: Disk>(
 ) -> Result<Space, DiskError> {
     if files.temporary {
         remove_durably(disk, snapshot::TEMPORARY)?;
+    }
+    if files.unfinished_spare {
+        remove_durably(disk, space::TEMPORARY)?;
     }
     let mut space = Space::new(identity, segment_bytes);
     let numbers = files.spares.iter().filter_map(|name| space::spare_number(name));

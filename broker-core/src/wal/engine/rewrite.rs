@@ -23,7 +23,7 @@ impl<D: Disk> Wal<D> {
             // Recovery reads the whole active segment, even the records that a snapshot covers.
             if scrub.damaged().contains_key(&wal.space.active().name) {
                 wal.sync_frames()?;
-                wal.begin_segment(wal.last.next(), 0)?;
+                wal.begin_segment(wal.last.next(), 0, 0)?;
             }
             wal.rewrite_before = Some(wal.space.active().first);
             Ok(())

@@ -9,13 +9,9 @@ use crate::base::ids::Lsn;
 use crate::wal::disk::{Disk, DiskError};
 use crate::wal::header::HEADER_BYTES;
 use crate::wal::segment::{DATA_START, Segment};
-use crate::wal::{frame, snapshot};
+use crate::wal::{SLICE_BYTES, frame, snapshot};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-
-/// The bytes that one step reads, unless a single record or snapshot chunk is larger. Bounds the time for
-/// which a step blocks appends.
-const STEP_BYTES: usize = 256 << 10;
 
 /// The progress and the findings of scrubbing one [`Wal`].
 #[derive(Debug, Default)]
@@ -25,6 +21,8 @@ pub struct Scrub {
     file: String,
     /// The next frame or chunk in `file`. `None` once that file is finished.
     position: Option<Position>,
+    /// The start of the frame or chunk at `position`, if it takes several steps to read.
+    partial: Vec<u8>,
     /// The damage by file name.
     damaged: BTreeMap<String, String>,
 }
@@ -77,16 +75,21 @@ impl<D: Disk> Wal<D> {
         before_read(&name);
         let bytes = match (&file, position) {
             (NeededFile::Segment { segment, end }, Some(position)) if Lsn(position.number) < *end => {
-                usize::try_from(segment.bytes).map_or(STEP_BYTES, |bytes| bytes.min(STEP_BYTES))
+                usize::try_from(segment.bytes).map_or(SLICE_BYTES, |bytes| bytes.min(SLICE_BYTES))
             }
-            (NeededFile::Snapshot(_), Some(_)) => STEP_BYTES,
+            (NeededFile::Snapshot(_), Some(_)) => SLICE_BYTES,
             _ => DATA_START,
         };
         let verified = match (file, position) {
-            (file, None) => self.verify_header(&name, &file),
-            (NeededFile::Snapshot(_), Some(position)) => self.verify_chunks(&name, position),
+            (file, None) => {
+                scrub.partial = Vec::new();
+                self.verify_header(&name, &file)
+            }
+            (NeededFile::Snapshot(_), Some(position)) => {
+                self.verify_chunks(&name, position, &mut scrub.partial)
+            }
             (NeededFile::Segment { segment, end }, Some(position)) => {
-                self.verify_frames(&segment, end, position)
+                self.verify_frames(&segment, end, position, &mut scrub.partial)
             }
         };
         match verified {
@@ -147,12 +150,15 @@ impl<D: Disk> Wal<D> {
         segment: &Segment,
         end: Lsn,
         Position { offset, number }: Position,
+        partial: &mut Vec<u8>,
     ) -> Verified {
         if Lsn(number) >= end {
             return Ok(None);
         }
-        let bytes =
-            self.read_step(&segment.name, offset, |start| frame::first_frame_bytes(start, segment.salt))?;
+        let first_bytes = |start: &[u8]| frame::first_frame_bytes(start, segment.salt);
+        let Some(bytes) = self.read_step(&segment.name, offset, partial, first_bytes)? else {
+            return Ok(Some(Position { offset, number }));
+        };
         let scan = frame::scan(&bytes, 0, segment.salt, Lsn(number), Some(end));
         match scan.end {
             0 => Err(format!("record {number} at byte {offset} is damaged")),
@@ -163,8 +169,15 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    fn verify_chunks(&mut self, name: &str, Position { offset, number }: Position) -> Verified {
-        let bytes = self.read_step(name, offset, snapshot::first_chunk_bytes)?;
+    fn verify_chunks(
+        &mut self,
+        name: &str,
+        Position { offset, number }: Position,
+        partial: &mut Vec<u8>,
+    ) -> Verified {
+        let Some(bytes) = self.read_step(name, offset, partial, snapshot::first_chunk_bytes)? else {
+            return Ok(Some(Position { offset, number }));
+        };
         match snapshot::intact_chunks(&bytes, number) {
             _ if bytes.is_empty() => Ok(None),
             (0, _) => Err(format!("chunk {number} at byte {offset} is damaged")),
@@ -172,18 +185,21 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Reads one step at `offset`, or the whole first frame or chunk if `first_bytes` finds it larger.
+    /// Adds one slice to `partial`, which begins at `offset`. Returns its bytes once they include the first
+    /// frame or chunk, whose size `first_bytes` tells, or reach the end of the file.
     fn read_step(
         &mut self,
         name: &str,
         offset: usize,
+        partial: &mut Vec<u8>,
         first_bytes: impl Fn(&[u8]) -> Option<usize>,
-    ) -> Result<Bytes, String> {
-        let mut bytes = self.disk.read_at(name, offset as u64, STEP_BYTES).map_err(unreadable)?;
-        if let Some(whole) = first_bytes(&bytes).filter(|whole| *whole > STEP_BYTES) {
-            bytes = self.disk.read_at(name, offset as u64, whole).map_err(unreadable)?;
-        }
-        Ok(bytes.into())
+    ) -> Result<Option<Bytes>, String> {
+        let slice =
+            self.disk.read_at(name, (offset + partial.len()) as u64, SLICE_BYTES).map_err(unreadable)?;
+        partial.extend_from_slice(&slice);
+        let has_more =
+            slice.len() == SLICE_BYTES && first_bytes(partial).is_some_and(|len| len > partial.len());
+        Ok((!has_more).then(|| std::mem::take(partial).into()))
     }
 }
 

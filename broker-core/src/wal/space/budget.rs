@@ -67,25 +67,34 @@ impl Space {
         !self.can_afford(2 * self.segment_bytes)
     }
 
-    /// Preallocates the reserve file, which becomes a segment when the disk is full. The file is
-    /// shortened if necessary to leave space for a snapshot. Does nothing if the disk does not
-    /// report its free space.
+    /// Preallocates the reserve file, which becomes a segment when the disk is full.
     pub(in crate::wal) fn allocate_reserve<D: Disk>(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        let Some(free) = self.free_bytes else { return Ok(()) };
-        let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
-        let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
-        // Replace an undersized reserve file only if the new file would have the full size.
-        let is_better = |current: &Spare| current.bytes < bytes && bytes == self.reserve_bytes();
-        if bytes == 0 || !self.reserve.as_ref().is_none_or(is_better) {
+        let Some(bytes) = self.wanted_reserve_bytes().filter(|_| !self.is_preallocation_sliced) else {
             return Ok(());
-        }
+        };
         let name = self.spare_name();
         match disk.create(&name, bytes) {
             Err(error) if error.is_refusal() => return Ok(()),
             created => created?,
         }
         disk.sync(&name)?;
-        if let Some(short) = self.reserve.replace(Spare { name, bytes }) {
+        self.replace_reserve(disk, Spare { name, bytes })
+    }
+
+    /// The length of the reserve file to create, which is shortened if necessary to leave space for a
+    /// snapshot. `None` if the current file suffices, or the disk does not report its free space.
+    pub(super) fn wanted_reserve_bytes(&self) -> Option<u64> {
+        let free = self.free_bytes?;
+        let available = free.saturating_sub(with_margin(self.estimate.bytes()) + 2 * BLOCK_BYTES);
+        let bytes = self.reserve_bytes().min(available / BLOCK_BYTES * BLOCK_BYTES);
+        // Replace an undersized reserve file only if the new file would have the full size.
+        let is_better = |current: &Spare| current.bytes < bytes && bytes == self.reserve_bytes();
+        (bytes > 0 && self.reserve.as_ref().is_none_or(is_better)).then_some(bytes)
+    }
+
+    /// Makes the synced `file` the reserve file.
+    pub(super) fn replace_reserve<D: Disk>(&mut self, disk: &mut D, file: Spare) -> Result<(), DiskError> {
+        if let Some(short) = self.reserve.replace(file) {
             disk.remove(&short.name)?;
         }
         disk.sync_dir()?;
@@ -93,7 +102,7 @@ impl Space {
         Ok(())
     }
 
-    /// Removes spares until a snapshot of `bytes` fits. Returns false, and removes nothing, if it
+    /// Removes spares until a snapshot of `bytes` fits. Returns false, and removes no spare, if it
     /// cannot fit. The reserve file is removed only if `may_use_reserve`.
     pub(in crate::wal) fn free_for_snapshot<D: Disk>(
         &mut self,
@@ -101,6 +110,9 @@ impl Space {
         bytes: u64,
         may_use_reserve: bool,
     ) -> Result<bool, DiskError> {
+        if self.preallocation.is_some() && self.free_bytes.is_some_and(|free| free < bytes) {
+            self.discard_preallocation(disk)?;
+        }
         let Some(mut free) = self.free_bytes else { return Ok(true) };
         let removable = self.spares.iter().chain(self.reserve.iter().filter(|_| may_use_reserve));
         if free + removable.map(|spare| spare.bytes).sum::<u64>() < bytes {
@@ -129,8 +141,10 @@ impl Space {
         with_margin(self.estimate.bytes() + growth) + self.reserve_bytes() + self.segment_bytes_min()
     }
 
+    /// The free space, including that of the file that is being zeroed.
     fn free(&self) -> u64 {
-        self.free_bytes.filter(|_| self.last_refusal.is_none()).unwrap_or(0)
+        let unfinished = self.preallocation.map_or(0, |file| file.bytes);
+        self.free_bytes.filter(|_| self.last_refusal.is_none()).unwrap_or(0) + unfinished
     }
 
     fn all_spares(&self) -> impl Iterator<Item = &Spare> {

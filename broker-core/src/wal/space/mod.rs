@@ -9,12 +9,17 @@
 //! remain for a snapshot, because only a snapshot releases segments. See [`budget`].
 
 mod budget;
+mod preallocation;
 
+pub(super) use preallocation::TEMPORARY;
+
+use super::SLICE_BYTES;
 use super::disk::{Disk, DiskError, DiskErrorKind, if_present, remove_durably};
 use super::estimate::SnapshotEstimate;
 use super::header::Identity;
 use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
 use crate::base::ids::Lsn;
+use preallocation::Preallocation;
 use std::collections::VecDeque;
 
 /// Maximum number of obsolete segment files kept for reuse. Further obsolete segments are deleted.
@@ -38,6 +43,9 @@ pub(super) struct Space {
     pub(super) spares: Vec<Spare>,
     /// The reserve file: a spare of last resort, used when the disk has no space for a new segment.
     reserve: Option<Spare>,
+    /// Whether only [`Space::preallocate`] creates spares and the reserve file.
+    pub(super) is_preallocation_sliced: bool,
+    preallocation: Option<Preallocation>,
     /// The number for the next spare's file name.
     pub(super) spare_next: u64,
     /// The estimated size of the next snapshot.
@@ -67,6 +75,8 @@ impl Space {
             segments: VecDeque::new(),
             spares: Vec::new(),
             reserve: None,
+            is_preallocation_sliced: false,
+            preallocation: None,
             spare_next: 1,
             estimate: SnapshotEstimate::new(segment_bytes / SAMPLES_PER_SEGMENT),
             temporary_bytes: 0,
@@ -103,15 +113,24 @@ impl Space {
     /// Adds a segment that starts at record `first` and can hold a frame of `frame` bytes. Returns
     /// false after a recoverable error such as a full disk, which is stored in [`Space::last_refusal`].
     ///
-    /// All records of the previous segment must be durable, because recovery relies on that.
+    /// All records of the previous segment must be durable, because recovery relies on that. `batch` is the
+    /// size of all frames that wait for the segment.
     pub(super) fn add_segment<D: Disk>(
         &mut self,
         disk: &mut D,
         first: Lsn,
         frame: usize,
+        batch: usize,
     ) -> Result<bool, DiskError> {
-        let needed = (DATA_START as u64 + frame as u64).next_multiple_of(SECTOR);
-        let Some(spare) = self.take_spare(disk, needed)? else { return Ok(false) };
+        let file_bytes = |frames: usize| (DATA_START as u64 + frames as u64).next_multiple_of(SECTOR);
+        let needed = file_bytes(frame);
+        let zeroed_max = if self.is_preallocation_sliced {
+            file_bytes(batch.max(frame).max(SLICE_BYTES))
+        } else {
+            u64::MAX
+        };
+        self.finish_spare_early(disk, needed)?;
+        let Some(spare) = self.take_spare(disk, needed, zeroed_max)? else { return Ok(false) };
         let seq = self.segments.back().map_or(1, |last| last.seq + 1);
         let segment = Segment::new(self.identity.data, seq, first, spare.bytes);
         let mut sector = [0; DATA_START];
@@ -137,7 +156,12 @@ impl Space {
     /// Returns a file of at least `needed` bytes for the next segment. When space is low, creating
     /// a short file is preferred to using a long preallocated one, which can still be deleted to
     /// make space for a snapshot as long as it is unused.
-    fn take_spare<D: Disk>(&mut self, disk: &mut D, needed: u64) -> Result<Option<Spare>, DiskError> {
+    fn take_spare<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        needed: u64,
+        zeroed_max: u64,
+    ) -> Result<Option<Spare>, DiskError> {
         let mut fitting = self.spares.iter().rposition(|spare| spare.bytes >= needed);
         if let Some(place) = fitting.filter(|place| self.can_afford(self.spares[*place].bytes)) {
             return Ok(Some(self.spares.remove(place)));
@@ -157,7 +181,7 @@ impl Space {
             self.split_reserve(disk, least)?;
         }
         if self.last_refusal.is_none()
-            && let Some(spare) = self.create_spare(disk, needed)?
+            && let Some(spare) = self.create_spare(disk, needed, zeroed_max)?
         {
             return Ok(Some(spare));
         }
@@ -185,23 +209,29 @@ impl Space {
         self.refresh_free_space(disk);
         self.last_refusal = None;
         self.allocate_reserve(disk)?;
-        let longest = self.spares.iter().map(|spare| spare.bytes).max();
-        let least = match longest {
-            None if self.can_afford(self.segment_bytes_min()) => self.segment_bytes_min(),
-            // A preallocated file exists but is shorter than a segment, so only a full-size file is
-            // worth creating.
-            Some(bytes) if bytes < self.segment_bytes && self.may_create(self.segment_bytes) => {
-                self.segment_bytes
-            }
-            _ => return Ok(()),
-        };
-        if let Some(spare) = self.create_spare(disk, least)? {
+        if !self.is_preallocation_sliced
+            && let Some(least) = self.wanted_spare_bytes_min()
+            && let Some(spare) = self.create_spare(disk, least, u64::MAX)?
+        {
             disk.sync(&spare.name)?;
             disk.sync_dir()?;
             self.spares.push(spare);
             self.refresh_free_space(disk);
         }
         Ok(())
+    }
+
+    /// The length of the shortest spare that is worth creating, if any is.
+    fn wanted_spare_bytes_min(&self) -> Option<u64> {
+        match self.spares.iter().map(|spare| spare.bytes).max() {
+            None if self.can_afford(self.segment_bytes_min()) => Some(self.segment_bytes_min()),
+            // A preallocated file exists but is shorter than a segment, so only a full-size file is
+            // worth creating.
+            Some(bytes) if bytes < self.segment_bytes && self.may_create(self.segment_bytes) => {
+                Some(self.segment_bytes)
+            }
+            _ => None,
+        }
     }
 
     /// Recycles or deletes the sealed segments that hold no record above `upto`. The caller must
@@ -269,8 +299,14 @@ impl Space {
     }
 
     /// Creates a file for a full-size segment or, if space is low, for a shorter one of at least
-    /// `least` bytes.
-    fn create_spare<D: Disk>(&mut self, disk: &mut D, least: u64) -> Result<Option<Spare>, DiskError> {
+    /// `least` bytes. The file is cut to `zeroed_max`, unless the disk is full: [`Space::disk_space`] then
+    /// counts on a file of the minimum length.
+    fn create_spare<D: Disk>(
+        &mut self,
+        disk: &mut D,
+        least: u64,
+        zeroed_max: u64,
+    ) -> Result<Option<Spare>, DiskError> {
         let least = least.max(self.segment_bytes_min());
         let mut bytes = self.segment_bytes.max(least);
         loop {
@@ -278,6 +314,7 @@ impl Space {
             // A minimum-size file may use the space that is budgeted for the snapshot, so that
             // acknowledgements can still be logged and subscribers can drain their queues.
             let refused = if self.may_create(bytes) || (bytes == least && self.has_free(bytes)) {
+                let bytes = if self.may_create(bytes) { bytes.min(zeroed_max) } else { bytes };
                 match disk.create(&name, bytes) {
                     Ok(()) => return Ok(Some(Spare { name, bytes })),
                     Err(error) if error.is_refusal() => error,
@@ -296,7 +333,7 @@ impl Space {
                 self.last_refusal = Some(refused);
                 return Ok(None);
             }
-            bytes = (bytes / 2).next_multiple_of(SECTOR).max(least);
+            bytes = halve(bytes, least);
         }
     }
 
@@ -317,6 +354,11 @@ impl Space {
         self.spare_next += 1;
         format!("spare-{number:016x}")
     }
+}
+
+/// The next shorter segment length to try after `bytes`.
+fn halve(bytes: u64, least: u64) -> u64 {
+    (bytes / 2).next_multiple_of(SECTOR).max(least)
 }
 
 /// Builds a disk-full error for the creation of the file `name`.

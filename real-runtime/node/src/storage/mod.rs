@@ -1,5 +1,6 @@
 //! The interface through which the event loop persists the core's records and snapshots.
 
+mod bulk;
 pub mod data_dir_identity;
 pub mod dir_lock;
 pub mod file_disk;

@@ -6,21 +6,17 @@ use super::IDENTITY_FILE;
 use super::data_dir_identity::IdentityCopy;
 use super::inventory::{Inventory, SPARE_PREFIX};
 use broker_core::wal::disk::{Disk, DiskErrorKind};
-use broker_core::wal::{Scrub, Wal, WalError};
+use broker_core::wal::{SLICE_BYTES, Scrub, Wal, WalError};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A step ends once it has read this much.
-const STEP_BYTES: usize = 256 << 10;
-/// The same while a file is missing or truncated. The active segment is replaced only when the pass reaches it.
-const URGENT_STEP_BYTES: usize = 4 << 20;
 /// The pause between two comparisons of the directory with its inventory.
 const INVENTORY_INTERVAL: Duration = Duration::from_secs(1);
 /// The cost of a short read, such as that of a header.
 const READ_BYTES_MIN: usize = 16 << 10;
-/// The pause between two steps, which limits the reads to about 1 MiB a second.
+/// The pause between two steps of one slice, which limits the reads to about 1 MiB a second.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest pause between two passes.
 const PASS_INTERVAL_MIN: Duration = Duration::from_secs(30);
@@ -80,11 +76,10 @@ impl Scrubber {
         } else if Instant::now() < self.due_at {
             return Ok(false);
         }
-        let step_bytes = if self.mismatches.is_empty() { STEP_BYTES } else { URGENT_STEP_BYTES };
         let (known, dir) = (self.scrub.damaged().clone(), self.inventory.as_deref().map(Inventory::dir));
         let mut before_read = |name: &str| dir.into_iter().for_each(|dir| evict(&dir.join(name)));
         let (mut read, mut has_more) = (0, true);
-        while has_more && read < step_bytes {
+        while has_more && read < SLICE_BYTES {
             let bytes = wal.scrub(&mut self.scrub, &mut before_read);
             (read, has_more) = (read + bytes.unwrap_or(0).max(READ_BYTES_MIN), bytes.is_some());
         }
@@ -108,7 +103,9 @@ impl Scrubber {
             self.remove_damaged_spares(wal.disk_mut())?;
             wal.begin_rewrite(&self.scrub)?;
         }
-        self.due_at = Instant::now() + if has_more { STEP_INTERVAL } else { self.finish_pass() };
+        // Hurry while a file is missing or truncated. The active segment is replaced only when the pass reaches it.
+        let interval = if self.mismatches.is_empty() { STEP_INTERVAL } else { Duration::ZERO };
+        self.due_at = Instant::now() + if has_more { interval } else { self.finish_pass() };
         Ok(must_rewrite)
     }
 

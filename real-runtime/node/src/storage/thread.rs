@@ -3,15 +3,16 @@
 //! disk's speed, not on the number of messages.
 //!
 //! ```text
-//!            urgent, large, or due               queue empty               idle
-//!   waiting ──────────────────────► append+sync ────────► (snapshot part) ──────► idle maintenance
-//!      ▲                                │ report              │                       │
-//!      └────────────────────────────────┴─────────────────────┴───────────────────────┘
+//!            urgent, large, or due
+//!   waiting ──────────────────────► append+sync ──► report ──► one slice of bulk work, if there is any
+//!      ▲                                                                        │
+//!      └────────────────────────────────────────────────────────────────────────┘
 //! ```
-//! Idle maintenance preallocates the log's next segment, and later marks the log as durable. Writes that
-//! do not fit on the disk stay queued in order, and the thread checks for free space every second.
-//! The rest of the node keeps running. Between its other tasks, the thread [scrubs](super::scrubber) the log.
+//! [Bulk work](super::bulk) preallocates the log's next segment, stores snapshots, serves message segments
+//! and [scrubs](super::scrubber) the log. An idle log is marked as durable. Writes that do not fit on the disk
+//! stay queued in order, and the thread checks for free space every second. The rest of the node keeps running.
 
+use super::bulk::{Bulk, BulkSchedule, SLICE_BYTES_MAX};
 use super::inventory::Inventory;
 use super::scrubber::Scrubber;
 use super::{Completions, Storage, StorageError, last_segment};
@@ -19,7 +20,7 @@ use broker_core::ids::{Lsn, WriteId};
 use broker_core::internal::backlog::{SegmentCompletion, SegmentPort, SegmentRequest};
 use broker_core::view::Latency;
 use broker_core::wal::disk::Disk;
-use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal};
+use broker_core::wal::{Backlog, DiskSpace, Record, SegmentQueue, Snapshot, SnapshotJob, Wal};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::Path;
@@ -29,15 +30,13 @@ use std::task::{Context, Waker};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-/// Idle time after which the log's next segment is preallocated.
+/// Idle time after which the log reviews its disk space.
 pub(super) const IDLE_AFTER: Duration = Duration::from_millis(500);
 /// Idle time after which the log is marked as fully durable. That takes a sync, which the next write makes
 /// unnecessary, so this exceeds the period of an idle broker's entries.
 const ATTEST_AFTER: Duration = Duration::from_secs(5);
 /// Interval between checks of the free disk space.
 pub(super) const DISK_SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long writes may postpone a scrub step.
-const SCRUB_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Non-urgent writes are flushed early once they fill `1 / LAZY_SHARE` of the queue.
 pub(super) const LAZY_SHARE: u64 = 4;
 
@@ -79,8 +78,6 @@ struct ThreadState {
     snapshots: VecDeque<Snapshot>,
     segment_requests: Vec<SegmentRequest>,
     segment_completions: Vec<SegmentCompletion>,
-    /// Whether the last task was message segment I/O. It alternates with WAL writes, so neither starves.
-    has_served_segments: bool,
     /// Whether `writes` must be written immediately.
     urgent: bool,
     /// The deadline for syncing the oldest of `writes`.
@@ -108,14 +105,12 @@ struct ThreadState {
 /// The disk thread's next task.
 enum Work {
     Write(Backlog),
-    Segments(Vec<SegmentRequest>),
+    /// A slice of at most this many bytes.
+    Bulk(Bulk, usize),
     /// Check whether disk space has become available.
     CheckDiskSpace,
-    Snapshot(Snapshot),
-    ContinueSnapshot,
     IdleMaintenance,
     Attest,
-    Scrub,
     End,
 }
 
@@ -134,16 +129,16 @@ impl DiskThread {
     /// Like [`DiskThread::start`]. With the `inventory` of a real directory, missing files are noticed at
     /// once, scrubbing bypasses the page cache, and the newest segment is [marked](last_segment).
     pub(crate) fn start_in<D: Disk + Send + 'static>(
-        wal: Wal<D>,
+        mut wal: Wal<D>,
         limits: DiskQueueLimits,
         inventory: Option<Arc<Inventory>>,
     ) -> io::Result<(DiskQueue, DiskThread)> {
+        wal.enable_sliced_preallocation();
         let state = ThreadState {
             writes: Backlog::default(),
             snapshots: VecDeque::new(),
             segment_requests: Vec::new(),
             segment_completions: Vec::new(),
-            has_served_segments: false,
             urgent: false,
             due: None,
             bytes: 0,
@@ -172,8 +167,10 @@ impl DiskThread {
                 wal,
                 shared: &exit_guard.0,
                 waiting: Backlog::default(),
-                job: None,
-                is_maintained: false,
+                bulk: BulkSchedule::default(),
+                segments: SegmentQueue::default(),
+                snapshot: None,
+                maintenance_at: Some(Instant::now() + IDLE_AFTER),
                 attest_at: None,
                 space_check_at: None,
                 space_checked_at: Instant::now(),
@@ -302,78 +299,6 @@ impl Shared {
         self.work.notify_one();
     }
 
-    /// Blocks until there is work, and returns it. `is_maintained` is true if idle maintenance has
-    /// run since the last write, and `writing` is true while a snapshot is partly written.
-    /// `space_check_at` is the time of the next check for free disk space, and `scrub_at` that of the next scrub step.
-    fn next(
-        &self,
-        is_maintained: bool,
-        writing: bool,
-        space_check_at: Option<Instant>,
-        attest_at: Option<Instant>,
-        scrub_at: Instant,
-    ) -> Work {
-        let idle_from = Instant::now();
-        let mut state = self.lock();
-        loop {
-            let now = Instant::now();
-            if !std::mem::take(&mut state.has_served_segments) && !state.segment_requests.is_empty() {
-                state.has_served_segments = true;
-                return Work::Segments(std::mem::take(&mut state.segment_requests));
-            }
-            // A busy log must be scrubbed too, so a step that is overdue precedes the writes.
-            if scrub_at + SCRUB_DELAY_MAX <= now && !state.closing {
-                return Work::Scrub;
-            }
-            if state.urgent
-                || state.due.is_some_and(|due| due <= now)
-                || (state.closing && !state.writes.is_empty())
-            {
-                state.urgent = false;
-                state.due = None;
-                return Work::Write(std::mem::take(&mut state.writes));
-            }
-            if space_check_at.is_some_and(|at| at <= now) && !state.closing {
-                return Work::CheckDiskSpace;
-            }
-            if writing {
-                return Work::ContinueSnapshot;
-            }
-            if state.closing {
-                return Work::End;
-            }
-            // Records that the snapshot covers may still be queued as non-urgent writes, so flush
-            // the queue first.
-            if !state.snapshots.is_empty() {
-                if !state.writes.is_empty() {
-                    state.urgent = true;
-                    continue;
-                }
-                return Work::Snapshot(state.snapshots.pop_front().expect("the queue is not empty"));
-            }
-            if !state.segment_requests.is_empty() {
-                continue;
-            }
-            if attest_at.is_some_and(|at| at <= now) {
-                return Work::Attest;
-            }
-            let maintenance_at = (!is_maintained && state.due.is_none()).then_some(idle_from + IDLE_AFTER);
-            if maintenance_at.is_some_and(|at| at <= now) {
-                return Work::IdleMaintenance;
-            }
-            // A step would restart the idle time, so maintenance comes first.
-            let scrub_at = maintenance_at.map_or(scrub_at, |at| at.max(scrub_at));
-            if scrub_at <= now {
-                return Work::Scrub;
-            }
-            state.is_waiting = true;
-            let deadlines = [state.due.or(maintenance_at), space_check_at, attest_at].into_iter().flatten();
-            let timeout = deadlines.fold(scrub_at, Instant::min).saturating_duration_since(now);
-            state = self.work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
-            state.is_waiting = false;
-        }
-    }
-
     /// Records a completed batch: `bytes` bytes up to write `last` are durable, `disk_space` is the
     /// remaining disk space, and the fsync took `synced`.
     fn written(&self, last: Option<WriteId>, bytes: u64, disk_space: DiskSpace, synced: Duration) {
@@ -415,14 +340,22 @@ impl Drop for ExitGuard {
     }
 }
 
+enum SnapshotProgress {
+    /// The snapshot waits for its first slice.
+    Accepted(Snapshot),
+    Writing(SnapshotJob),
+}
+
 struct Writer<'a, D> {
     wal: Wal<D>,
     shared: &'a Shared,
     /// Writes that are waiting for disk space.
     waiting: Backlog,
-    job: Option<(SnapshotJob, Lsn)>,
-    /// Whether idle maintenance (preallocating the next segment) has run since the last write.
-    is_maintained: bool,
+    bulk: BulkSchedule,
+    segments: SegmentQueue,
+    snapshot: Option<SnapshotProgress>,
+    /// When to run idle maintenance, unless another write comes first.
+    maintenance_at: Option<Instant>,
     /// When to mark the log as fully durable, unless another write comes first.
     attest_at: Option<Instant>,
     /// When to check the free disk space again. Set while space is low.
@@ -442,39 +375,36 @@ impl<D: Disk> Writer<'_, D> {
             {
                 last_segment::mark(dir, active);
             }
-            match self.shared.next(
-                self.is_maintained,
-                self.job.is_some(),
-                self.space_check_at,
-                self.attest_at,
-                self.scrubber.due_at(),
-            ) {
+            match self.next() {
                 Work::Write(writes) => {
-                    self.is_maintained = false;
+                    self.bulk.on_commit(writes.bytes());
                     self.waiting.extend(writes);
                     self.write()?;
+                    self.maintenance_at = Some(Instant::now() + IDLE_AFTER);
+                }
+                Work::Bulk(kind, bytes_max) => {
+                    match kind {
+                        Bulk::Preallocation => self.wal.preallocate_slice(bytes_max)?,
+                        Bulk::MessageSegments => self.serve_segments(bytes_max)?,
+                        Bulk::Snapshot => self.continue_snapshot(bytes_max)?,
+                        Bulk::Scrub => self.scrub()?,
+                    }
+                    self.schedule_space_check();
                 }
                 Work::CheckDiskSpace => {
                     self.space_check_at = None;
                     self.wal.prepare()?;
                     self.write()?;
                 }
-                Work::Snapshot(snapshot) => {
-                    self.is_maintained = false;
-                    self.begin_snapshot(snapshot)?;
-                }
-                Work::Segments(requests) => self.serve_segments(requests)?,
-                Work::ContinueSnapshot => self.continue_snapshot()?,
                 Work::Attest => {
                     self.attest_at = None;
                     self.wal.attest()?;
                 }
                 Work::IdleMaintenance => {
+                    self.maintenance_at = None;
                     self.wal.prepare()?;
                     self.write()?;
-                    self.is_maintained = true;
                 }
-                Work::Scrub => self.scrub()?,
                 Work::End => {
                     if !self.waiting.is_empty() {
                         let bytes = self.waiting.bytes();
@@ -487,6 +417,78 @@ impl<D: Disk> Writer<'_, D> {
                     return Ok(());
                 }
             }
+        }
+    }
+
+    /// Blocks until there is work, and returns it.
+    fn next(&mut self) -> Work {
+        let shared = self.shared;
+        let mut state = shared.lock();
+        loop {
+            let now = Instant::now();
+            let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
+            if is_due(self.space_check_at) && !state.closing {
+                return Work::CheckDiskSpace;
+            }
+            self.accept_bulk_work(&mut state);
+            let bulk = self.bulk.select(Bulk::ALL.map(|kind| self.is_pending(kind, now, state.closing)));
+            let must_write = state.urgent || is_due(state.due) || (state.closing && !state.writes.is_empty());
+            if must_write && !self.bulk.has_priority() {
+                state.urgent = false;
+                state.due = None;
+                return Work::Write(std::mem::take(&mut state.writes));
+            }
+            let maintenance_at = self.maintenance_at.filter(|_| state.due.is_none());
+            if !must_write && !state.closing {
+                if is_due(self.attest_at) {
+                    return Work::Attest;
+                }
+                if is_due(maintenance_at) {
+                    return Work::IdleMaintenance;
+                }
+            }
+            if let Some(kind) = bulk {
+                let bytes_max = self.bulk.start(kind);
+                return Work::Bulk(kind, if state.closing { SLICE_BYTES_MAX } else { bytes_max });
+            }
+            if state.closing {
+                return Work::End;
+            }
+            state.is_waiting = true;
+            let deadlines = [state.due, maintenance_at, self.space_check_at, self.attest_at];
+            let deadline = deadlines.into_iter().flatten().fold(self.scrubber.due_at(), Instant::min);
+            let timeout = deadline.saturating_duration_since(now);
+            state = shared.work.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
+            state.is_waiting = false;
+        }
+    }
+
+    /// Takes the requests for message segments, and the next snapshot if it can begin.
+    fn accept_bulk_work(&mut self, state: &mut ThreadState) {
+        state.segment_requests.drain(..).for_each(|request| self.segments.push(request));
+        if self.snapshot.is_none()
+            && let Some(snapshot) = state.snapshots.front()
+        {
+            // Records that the snapshot covers may still be queued as non-urgent writes, so flush those first.
+            if snapshot.upto > self.wal.last_lsn() && self.waiting.is_empty() && !state.writes.is_empty() {
+                state.urgent = true;
+            } else {
+                self.snapshot = state.snapshots.pop_front().map(SnapshotProgress::Accepted);
+            }
+        }
+    }
+
+    /// Whether there is bulk work of this kind. A shutdown finishes only the files that the core has requested.
+    fn is_pending(&self, kind: Bulk, now: Instant, is_closing: bool) -> bool {
+        match kind {
+            Bulk::Preallocation => !is_closing && self.wal.needs_preallocation(),
+            Bulk::MessageSegments => !self.segments.is_empty(),
+            Bulk::Snapshot => match self.snapshot {
+                Some(SnapshotProgress::Accepted(_)) => !is_closing,
+                Some(SnapshotProgress::Writing(_)) => true,
+                None => false,
+            },
+            Bulk::Scrub => !is_closing && self.scrubber.due_at() <= now,
         }
     }
 
@@ -516,32 +518,41 @@ impl<D: Disk> Writer<'_, D> {
             self.wal.refresh_free_space();
         }
         self.shared.written(last, bytes - self.waiting.bytes(), self.wal.disk_space(), took);
+        self.schedule_space_check();
+        Ok(())
+    }
+
+    fn schedule_space_check(&mut self) {
         if self.wal.is_low_on_space() || !self.waiting.is_empty() {
             self.space_check_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
         }
-        Ok(())
     }
 
     fn begin_snapshot(&mut self, snapshot: Snapshot) -> Result<(), StorageError> {
         let upto = snapshot.upto;
-        // Abandon the snapshot if writes are waiting for disk space, because it may cover records
-        // that are not on disk yet.
-        if !self.waiting.is_empty() {
+        // Abandon the snapshot if writes are waiting for disk space, or were when it was accepted,
+        // because it may cover records that are not on disk yet.
+        if !self.waiting.is_empty() || upto > self.wal.last_lsn() {
             self.abandon_snapshot(upto);
             return Ok(());
         }
         match self.wal.begin_snapshot(snapshot) {
-            Ok(job) => self.job = Some((job, upto)),
+            Ok(job) => self.snapshot = Some(SnapshotProgress::Writing(job)),
             Err(error) if error.is_refusal() => self.abandon_snapshot(upto),
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    fn continue_snapshot(&mut self) -> Result<(), StorageError> {
-        let Some((mut job, upto)) = self.job.take() else { return Ok(()) };
-        match self.wal.step_snapshot(&mut job) {
-            Ok(false) => self.job = Some((job, upto)),
+    fn continue_snapshot(&mut self, bytes_max: usize) -> Result<(), StorageError> {
+        let mut job = match self.snapshot.take() {
+            Some(SnapshotProgress::Writing(job)) => job,
+            Some(SnapshotProgress::Accepted(snapshot)) => return self.begin_snapshot(snapshot),
+            None => return Ok(()),
+        };
+        let upto = job.upto();
+        match self.wal.write_snapshot_slice(&mut job, bytes_max) {
+            Ok(false) => self.snapshot = Some(SnapshotProgress::Writing(job)),
             Ok(true) => {
                 let mut state = self.shared.lock();
                 state.completions.snapshots.push(upto);
@@ -561,21 +572,19 @@ impl<D: Disk> Writer<'_, D> {
         wake(state);
     }
 
-    fn serve_segments(&mut self, requests: Vec<SegmentRequest>) -> Result<(), StorageError> {
-        let mut completions = Vec::new();
-        for request in requests {
-            completions.extend(self.wal.execute(request)?);
-        }
-        let mut state = self.shared.lock();
-        state.segment_completions.append(&mut completions);
-        state.disk_space = self.wal.disk_space();
-        wake(state);
-        if self.wal.is_low_on_space() {
-            self.space_check_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
+    fn serve_segments(&mut self, bytes_max: usize) -> Result<(), StorageError> {
+        let mut completions = self.wal.execute_slice(&mut self.segments, bytes_max)?;
+        if !completions.is_empty() || self.segments.is_empty() {
+            let mut state = self.shared.lock();
+            state.segment_completions.append(&mut completions);
+            state.disk_space = self.wal.disk_space();
+            wake(state);
         }
         Ok(())
     }
 }
 
+#[cfg(test)]
+mod bulk_tests;
 #[cfg(test)]
 mod tests;

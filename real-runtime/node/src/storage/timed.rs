@@ -2,7 +2,7 @@
 //! the log directly and syncs it after a simulated delay. A crash in between loses the unsynced
 //! writes.
 //!
-//! Operations run one at a time, in the same order as on the real disk thread (`thread.rs`). Each
+//! Operations run one at a time, as on the real disk thread (`thread.rs`), but not in slices. Each
 //! takes effect at the end of its simulated duration.
 
 use super::thread::{DISK_SPACE_CHECK_INTERVAL, IDLE_AFTER, LAZY_SHARE};

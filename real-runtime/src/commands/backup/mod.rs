@@ -22,6 +22,7 @@ use connection::{Connection, SCHEDULED_RETRY_TIMEOUT};
 use disk_reserve::ReservingFile;
 use progress::ProgressLine;
 use quorate_common::error::Failure;
+use quorate_common::sliced_writer::SlicedWriter;
 use quorate_common::{mosquitto_conf, text_file};
 use quorate_node::access::{FileAccess, transfer};
 use quorate_node::storage::file_disk::FileDisk;
@@ -183,7 +184,7 @@ fn write_to(
     let streaming = || -> Result<Summary, BackupError> {
         // `Stdout` would look for line ends in the backup.
         let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let mut stream = Stream::new(ReservingFile::new(&stdout, data)?);
+        let mut stream = Stream::new(file_output(&stdout, data)?);
         let summary = write(&mut stream)?;
         stream.finish()?;
         Ok(summary)
@@ -193,6 +194,14 @@ fn write_to(
             "the backup on standard output is incomplete: {error}; discard it, and repeat the command"
         ))
     })
+}
+
+/// Writes to `file` without taking a local node's disk reserve, or stalling its commits.
+fn file_output<'a>(file: &'a File, data: Option<&'a Path>) -> io::Result<impl Output> {
+    // A pipe cannot be synced.
+    let is_regular = file.metadata()?.is_file();
+    let sync = move || if is_regular { file.sync_data() } else { Ok(()) };
+    Ok(SlicedWriter::new(ReservingFile::new(file, data)?, sync))
 }
 
 /// Whether the process was started without standard output. Rust's runtime then opens `/dev/null` for reading
@@ -222,7 +231,7 @@ fn write_atomically(
     }
     let writing = || -> Result<Summary, BackupError> {
         let temporary = partial_file::create(parent(path))?;
-        let mut out = BufWriter::new(ReservingFile::new(temporary.as_file(), data)?);
+        let mut out = BufWriter::new(file_output(temporary.as_file(), data)?);
         let summary = write(&mut out)?;
         out.into_inner().map_err(io::IntoInnerError::into_error)?;
         temporary.as_file().set_len(summary.bytes)?;
