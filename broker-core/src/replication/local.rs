@@ -8,7 +8,7 @@ use crate::base::format;
 use crate::base::format::{FormatError, Versions};
 use crate::base::ids::{Lsn, WriteId};
 use crate::base::time::Instant;
-use crate::shard::Entry;
+use crate::shard::{Entry, Op};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
@@ -242,6 +242,35 @@ impl<T> LocalGroup<T> {
 
     fn is_urgent(&self) -> bool {
         self.waited_for > self.last_urgent.max(self.durable)
+    }
+
+    /// Whether somebody waits for the sync of a record.
+    pub(crate) fn is_sync_awaited(&self) -> bool {
+        self.waited_for > self.durable
+    }
+
+    /// Records that somebody now waits for all proposed entries.
+    pub(crate) fn request_sync(&mut self) {
+        self.waited_for = self.last;
+    }
+
+    /// Records that nobody waits for the unsynced entries after all.
+    pub(crate) fn defer_sync(&mut self) {
+        self.waited_for = self.durable;
+    }
+
+    pub(crate) fn durability(&self) -> Durability {
+        self.durability
+    }
+
+    /// The operations and tickets of the unapplied proposals, oldest first.
+    pub(crate) fn pending(&self) -> impl DoubleEndedIterator<Item = (Option<&Op>, &T)> + ExactSizeIterator {
+        self.queue.iter().map(|proposal| (proposal.entry.as_ref().map(|entry| &entry.op), &proposal.ticket))
+    }
+
+    /// Replaces the ticket of the proposal at `place` in [`LocalGroup::pending`].
+    pub(crate) fn replace_ticket(&mut self, place: usize, ticket: T) {
+        self.queue[place].ticket = ticket;
     }
 
     /// The LSN of the last synced record.

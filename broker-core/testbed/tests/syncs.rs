@@ -1,8 +1,8 @@
-//! The syncs of a cluster with sparse traffic. No client may wait for a deferred one.
+//! The syncs of nodes with sparse traffic. No client may wait for a deferred one.
 
-use broker_core::FeatureLevel;
 use broker_core::internal::admin::Admin as _;
 use broker_core::view::{ListQuery, View};
+use broker_core::{Durability, FeatureLevel};
 use quorate_testbed::prelude::*;
 use quorate_testbed::{Schedule, Storage};
 
@@ -228,4 +228,108 @@ fn a_slow_sync_after_a_deferral_costs_no_leader() {
             assert_eq!(bed.leaders(leaders[0]), leaders);
         }
     }
+}
+
+/// A single node that lets deferred writes wait for 10 s, and a sensor.
+fn single_node(durability: Durability) -> (Testbed, ConnId) {
+    let mut bed = Testbed::with(SINGLE, |config| {
+        config.schedule = Schedule::Batched;
+        config.storage = Storage::Records;
+        config.durability = durability;
+    });
+    bed.sync_delay = Duration::from_secs(10);
+    let sensor = bed.connect_with(Connect { keep_alive_s: 0, ..clean("sensor") });
+    (bed, sensor)
+}
+
+/// Publishes 60 retained QoS 0 readings, five a second. Returns the syncs per reading.
+fn syncs_per_reading(bed: &mut Testbed, sensor: ConnId) -> f64 {
+    syncs_for(bed, 200, |bed, number| bed.send(sensor, retain("lab/heat", &number.to_string(), QOS0, 0)))
+}
+
+#[test]
+fn retained_qos0_without_a_connected_subscriber_shares_syncs() {
+    let (mut bed, sensor) = single_node(Durability::Sync);
+    bed.add_absent_subscriber("logger", "lab/#");
+    bed.subscribe(sensor, "command/#");
+    let syncs = syncs_per_reading(&mut bed, sensor);
+    assert!(syncs < 0.05, "{syncs}");
+}
+
+#[test]
+fn a_subscriber_gets_retained_qos0_at_once_and_only_async_durability_shares_syncs() {
+    for durability in [Durability::Sync, Durability::Async] {
+        for (connect, filter) in [
+            (clean("reader"), "lab/#"),
+            (durable("reader"), "lab/#"),
+            (clean("reader"), "$share/group/lab/#"),
+        ] {
+            let (mut bed, sensor) = single_node(durability);
+            let reader = bed.connect_with(Connect { keep_alive_s: 0, ..connect });
+            bed.subscribe(reader, filter);
+            let syncs = syncs_for(&mut bed, 200, |bed, _| {
+                bed.send(sensor, retain("lab/heat", "21.5", QOS0, 0));
+                receive(bed, reader);
+            });
+            assert_eq!(syncs >= 1.0, durability == Durability::Sync, "{syncs}");
+        }
+    }
+}
+
+#[test]
+fn a_deferred_publish_is_durable_before_a_client_can_rely_on_it() {
+    for event in ["subscription", "acknowledgement", "disconnect", "listing"] {
+        let (mut bed, sensor) = single_node(Durability::Sync);
+        let reader = bed.connect_with(clean("reader"));
+        bed.send(sensor, retain("lab/heat", "21.5", QOS0, 0));
+        bed.subscribe(reader, "other/#");
+        assert!(bed.has_pending_writes(1));
+        without_delay(&mut bed, |bed| match event {
+            "subscription" => {
+                bed.subscribe(reader, "lab/#");
+                assert!(receive(bed, reader).retain);
+            }
+            "acknowledgement" => {
+                bed.write_latency.insert(1, HUNG);
+                bed.send(sensor, publish("lab/heat", "unlogged", QOS1, 1));
+                assert!(bed.inbox(sensor).is_empty());
+                bed.write_latency.clear();
+                assert!(bed.sync_if_urgent(1));
+                assert!(matches!(bed.next(sensor), Some(Packet::PubAck(_))));
+            }
+            "disconnect" => {
+                bed.send(sensor, disconnect());
+                assert!(!bed.is_open(sensor));
+            }
+            _ => {
+                let barrier = bed.node_mut(1).start_read_barrier().expect("a publish is deferred");
+                assert!(!bed.node(1).has_reached(&barrier));
+                bed.wake(1);
+                bed.settle();
+                assert!(bed.node(1).has_reached(&barrier));
+            }
+        });
+        bed.power_off(1);
+        bed.start(1);
+        let reader = bed.connect_with(clean("reader"));
+        bed.subscribe(reader, "lab/#");
+        assert_eq!(payload(&receive(&mut bed, reader)), "21.5", "{event}");
+    }
+}
+
+#[test]
+fn a_long_deferral_is_no_stalled_disk() {
+    let (mut bed, sensor) = single_node(Durability::Sync);
+    bed.sync_delay = Duration::from_secs(60);
+    let logger = bed.connect_with(Connect { keep_alive_s: 0, ..durable_for("logger", 300) });
+    let syncs = syncs_per_reading(&mut bed, sensor);
+    assert!(syncs < 0.1 && bed.is_open(logger), "{syncs}");
+    // The progress of the logger is deferred too.
+    bed.subscribe(logger, "command/#");
+    (0..10).for_each(|_| bed.publish(sensor, message("command/valve", "open")));
+    for _ in 0..10 {
+        receive(&mut bed, logger);
+        bed.advance(Duration::from_secs(2));
+    }
+    assert!(bed.is_open(logger));
 }

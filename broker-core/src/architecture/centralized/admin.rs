@@ -1,11 +1,11 @@
 //! Administration of a standalone node.
 
 use super::{Centralized, SHARD, Ticket};
-use crate::admin::{AdminError, Settings};
+use crate::admin::{AdminError, ReadBarrier, Settings};
 use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
 use crate::architecture::disk_quota::deletes_retained;
 use crate::architecture::exports::Exports;
-use crate::base::ids::NodeId;
+use crate::base::ids::{Index, NodeId};
 use crate::gateway::Gateway;
 use crate::membership::Placement;
 use crate::shard::admin::{AdminOp, AdminVerdict, Barrier};
@@ -44,6 +44,18 @@ impl AdminBackend for Centralized {
 
     fn is_federated(&self) -> bool {
         self.admin.is_federated
+    }
+
+    fn start_read_barrier(&mut self) -> ReadBarrier {
+        if self.deferred_publishes().next().is_none() {
+            return ReadBarrier::default();
+        }
+        self.group.request_sync();
+        ReadBarrier(vec![(SHARD, Index(self.group.proposed().0))])
+    }
+
+    fn has_reached(&self, barrier: &ReadBarrier) -> bool {
+        barrier.0.iter().all(|(_, index)| index.0 <= self.group.applied().0)
     }
 
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {

@@ -1,5 +1,7 @@
 //! The [`Architecture`] implementation of a standalone node.
 
+mod unawaited;
+
 use super::Centralized;
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
@@ -45,7 +47,7 @@ impl Architecture for Centralized {
     }
 
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
-        Centralized::on_intent(self, intent, gateway);
+        self.on_intent_deferring(intent, gateway);
     }
 
     fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
@@ -78,6 +80,7 @@ impl Architecture for Centralized {
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+        self.end_long_deferral(now);
         Centralized::drain(self, now, gateway);
     }
 

@@ -148,6 +148,11 @@ impl Gateway {
         self.deliver_from_shard(ShardId(0), DeliveryPath::Passing, message, is_owned)
     }
 
+    /// Whether a clean session would receive `message` from `shard`.
+    pub(crate) fn has_clean_subscriber(&mut self, shard: ShardId, message: &Message) -> bool {
+        self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Passing)).next().is_some()
+    }
+
     /// Delivers a message that arrived from `shard` by `path` to all matching clean sessions.
     /// Returns whether any matched. `is_owned` is true if the message owns its memory.
     pub fn deliver_from_shard(

@@ -6,6 +6,7 @@
 use super::ShardState;
 use crate::shard::entry::{Attachment, Detach, Op};
 use crate::shard::peer::PeerOp;
+use crate::topic::TopicName;
 
 impl ShardState {
     /// Whether applying `op` to this state would send nothing to any client.
@@ -25,6 +26,13 @@ impl ShardState {
             Op::Detach(detach) => self.is_unobservable(detach),
             _ => false,
         }
+    }
+
+    /// Whether a shared subscription or a connected durable session matches `topic`.
+    pub(crate) fn has_connected_subscriber(&self, topic: &TopicName) -> bool {
+        let is_connected = |session| self.participant(session).is_some_and(|it| it.bound.is_some());
+        self.topics.participants.any_route(topic, |session, _| is_connected(session))
+            || self.topics.shared.matches(topic)
     }
 
     fn is_queue_within_span(&self, session: Attachment) -> bool {
