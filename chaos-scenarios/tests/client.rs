@@ -83,7 +83,8 @@ fn generated_schedules_catch_each_classic_mistake() {
     let running = mistakes.map(|(version, mistake, _)| {
         let deliver = if mistake == "no-puback" { "--deliver on" } else { "" };
         // MQTT 5 runs can have a Server Keep Alive of 1 s, and a false KeepAlive would end the search.
-        let patience = if version == "5" { 600 } else { 2 };
+        // A client that repeats its mistake on every connection makes its run last for the whole patience.
+        let patience = if version == "5" { 20 } else { 2 };
         let options = format!("--seeds 200 --until-failure --jobs 4 --patience {patience} {deliver}");
         Chaos::start(&options, None, &[python, "-S", SAMPLE, version, mistake])
     });
