@@ -24,5 +24,6 @@ pub mod sliced_writer;
 pub mod svg;
 pub mod table;
 pub mod text_file;
+pub mod toml_depth;
 
 mod compat;

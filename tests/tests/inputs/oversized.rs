@@ -15,6 +15,14 @@ fn sparse_file(path: &Path, start: &[u8]) {
 }
 
 #[test]
+fn a_deeply_nested_option_is_refused() {
+    let dir = Workdir::new();
+    let level = format!("{{{}a = ", "a.".repeat(70));
+    dir.write("q.toml", format!("[[acl]]\nuser = {}1{}", level.repeat(70), "}".repeat(70)));
+    dir.run("check q.toml").assert_error(2, "nested more than 64 levels");
+}
+
+#[test]
 fn huge_files_of_a_configuration_are_refused() {
     let dir = Workdir::new();
     fs::create_dir(dir.path("member")).expect("the file is writable");

@@ -1,5 +1,6 @@
 //! A varied key and its values.
 
+use quorate_common::toml_depth::parse_value;
 use toml::Value;
 
 /// More parts than any valid key has. Each part becomes a nested table, which is handled recursively.
@@ -16,9 +17,9 @@ impl Axis {
     /// Parses `KEY=A,B,C`. The values are TOML, but strings need no quotes.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (key, list) = text.split_once('=').ok_or("write a key and its values, such as nodes=3,5,9")?;
-        let value = |word: &str| word.parse().unwrap_or_else(|_| Value::String(word.to_owned()));
+        let value = |word: &str| parse_value(word).unwrap_or_else(|_| Value::String(word.to_owned()));
         let words = || Value::Array(list.split(',').map(str::trim).map(value).collect());
-        Axis::new(key.trim(), format!("[{list}]").parse().unwrap_or_else(|_| words()))
+        Axis::new(key.trim(), parse_value(&format!("[{list}]")).unwrap_or_else(|_| words()))
     }
 
     /// The axes of a file's `[vary]` table, which TOML nests at each dot of a key.

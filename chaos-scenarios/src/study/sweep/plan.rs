@@ -6,6 +6,7 @@ use super::results::Results;
 use super::settings::has_key;
 use crate::input_file;
 use crate::study::experiment::{Costs, Variant};
+use quorate_common::toml_depth;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -44,7 +45,7 @@ impl Plan {
     pub(super) fn add(&mut self, path: &Path, text: &str, axes: &[Axis], costs: Costs) -> Result<(), String> {
         let in_file = |error: String| format!("{}: {}", path.display(), error.trim_end());
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let mut file = text.parse::<Table>().map_err(|error| in_file(error.to_string()))?;
+        let mut file = toml_depth::parse_table(text).map_err(|error| in_file(error.to_string()))?;
         let axes = all_axes(&mut file, axes).map_err(in_file)?;
         let count = axes.iter().map(|axis| axis.values.len()).fold(1, usize::saturating_mul);
         if count > POINTS_MAX {

@@ -7,7 +7,7 @@ use super::invalid_option::InvalidOption;
 use super::{Config, options, paths};
 use crate::error::Failure;
 use crate::text_file::ENVIRONMENT_DIRECTORY;
-use crate::{mosquitto_conf, text_file};
+use crate::{mosquitto_conf, text_file, toml_depth};
 use serde::de::Deserialize as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -81,7 +81,7 @@ impl Source {
     /// On a syntax error, an unknown key or a malformed value. The message gives file, line, key
     /// and remedy.
     pub fn parse(&self) -> Result<Config, Failure> {
-        let mut table = DeTable::parse(&self.text).map_err(|error| self.syntax_failure(&error))?;
+        let mut table = toml_depth::parse(&self.text).map_err(|error| self.syntax_failure(&error))?;
         self.reject_unknown_keys(table.get_ref())?;
         let expansions = self.expand(table.get_mut())?;
         let value_failure = |InvalidValue { key, offset, reason }| {

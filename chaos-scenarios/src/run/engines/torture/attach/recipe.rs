@@ -10,7 +10,7 @@ use broker_core::TopicName;
 use broker_core::ids::NodeId;
 use quorate_common::address::{Address, Host};
 use quorate_common::escape::plain;
-use quorate_common::text_file;
+use quorate_common::{text_file, toml_depth};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ impl Cluster {
         let Some(Ok(text)) = path.is_file().then(|| text_file::read(path, FILE_BYTES_MAX)) else {
             return Ok(None);
         };
-        let is_attached = match text.parse::<toml::Table>() {
+        let is_attached = match toml_depth::parse_table(&text) {
             Ok(table) => OWN_KEYS.iter().any(|key| table.contains_key(*key)),
             Err(_) => text.split(['\r', '\n']).any(|line| line.trim_start().starts_with("hosts")),
         };
