@@ -51,19 +51,20 @@ impl RetainedScan {
     }
 }
 
-/// Updates the node's list of silence alerts. Returns the notifications that this node must send, and the
-/// condition for the topics beyond the limit of alerts.
+/// Updates the node's list of silence alerts. Returns the notifications that this node must send, those that
+/// it has resent for an earlier reporter, and the condition for the topics beyond the limit of alerts.
 pub(super) fn update(
     node: &mut dyn AlertHost,
     notifiers: &mut Notifiers,
     uptime: Duration,
-) -> (Vec<Alert>, Option<Condition>) {
+) -> (Vec<Alert>, Vec<Alert>, Option<Condition>) {
     let known_ms = node.alert_routing().silence_known_ms;
-    let Some(silence) = node.silence() else { return (Vec::new(), None) };
+    let Some(silence) = node.silence() else { return (Vec::new(), Vec::new(), None) };
     silence.confirm_sent(&|topic| !notifiers.is_queued(&alert(topic)));
     let SilenceChanges { fired, resent, resolved, unreported, latest_unreported } =
         known_ms.map(|now_ms| silence.evaluate(now_ms, uptime.as_secs() * 1_000)).unwrap_or_default();
-    resent.into_iter().for_each(|topic| notifiers.notify(&alert(topic)));
+    let resent = Vec::from_iter(resent.into_iter().map(alert));
+    resent.iter().for_each(|alert| notifiers.notify(alert));
     let active = silence.active().map(alert).collect();
     node.alert_tracker().set_replicated(active, known_ms.is_some());
     let resolved = resolved.into_iter().map(alert).map(|alert| Alert {
@@ -80,7 +81,7 @@ pub(super) fn update(
         // Each newly silent topic raises the stage, so that retired sensors cannot hide it.
         Condition { stage: latest.fired_ms, ..Condition::new("many_topics_silent", String::new(), text) }
     });
-    (fired.into_iter().map(alert).chain(resolved).collect(), overflow)
+    (fired.into_iter().map(alert).chain(resolved).collect(), resent, overflow)
 }
 
 /// Whether the alert for `topic` is active, or the node has not run for long enough to fire it again.

@@ -111,7 +111,7 @@ pub fn watch<H: AlertHost>(
             let up = &input.health.reachable;
             let times = (now, clock::wall().as_millis());
             retained_scan.advance(&mut *node, &input.health);
-            let (mut changes, overflow) =
+            let (mut changes, resent, overflow) =
                 silence::update(&mut *node, &mut notifiers, now.saturating_since(started));
             let mut conditions = evaluate(own, &input, &options);
             conditions
@@ -136,7 +136,8 @@ pub fn watch<H: AlertHost>(
                 notifiers.notify(alert);
             }
             let may_hold = &mut |alert: &Alert| may_hold(&mut *node, &input.health, alert);
-            let owed = open_alerts.inherited.update(&changes, may_hold, now);
+            let notified = [&changes[..], &resent[..]].concat();
+            let owed = open_alerts.inherited.update(&notified, may_hold, now);
             owed.iter().for_each(|alert| notifiers.notify(alert));
             changes.iter().chain(&owed).for_each(|alert| node.alert_tracker().on_notified(alert, now));
             let active = Vec::from_iter(node.alert_tracker().active());
