@@ -139,6 +139,8 @@ impl FeatureLevel {
     pub(crate) const DRAINED_TRANSFERS: FeatureLevel = FeatureLevel::SIXTH;
     /// The correction of a downtime spares the messages from between two outages in quick succession.
     pub(crate) const REPEATED_OUTAGES: FeatureLevel = FeatureLevel::SIXTH;
+    /// A bridge forwards a deletion in place of a retained message that has expired in its queue.
+    pub(crate) const BRIDGED_EXPIRY: FeatureLevel = FeatureLevel::SIXTH;
     /// A rule for silent topics can exclude topics.
     #[doc(hidden)]
     pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;

@@ -6,14 +6,10 @@
 //! follows clock conversions, corrections and backups.
 
 use super::Message;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::time::Duration;
 use crate::codec::packet::{Publish, PublishProperties};
 use bytes::Bytes;
 use std::rc::Rc;
-
-/// The feature level from which every member's bridge understands the mark.
-pub(crate) const LEVEL: FeatureLevel = FeatureLevel::SIXTH;
 
 /// The subscription identifier that marks a delivery. A bridge's own subscriptions have none.
 pub(crate) const MARK: u32 = 1;

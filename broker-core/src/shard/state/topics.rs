@@ -472,7 +472,7 @@ impl Topics {
                 false => self.retained.set(message, &mut self.messages, &mut context.deadlines),
             }
             shortens_lifetime = previous.as_ref().is_some_and(|(offset, replaced)| {
-                context.level >= bridged_expiry::LEVEL
+                context.level >= FeatureLevel::BRIDGED_EXPIRY
                     && bridged_expiry::outlives(replaced, message)
                     && self.retained.by_topic().get(&message.topic) != Some(offset)
             });
