@@ -215,8 +215,8 @@ fn frames_of_deferred_syncs_are_stable_and_refused_at_level_4() {
 #[test]
 fn frames_of_drained_transfers_are_stable_and_refused_at_level_5() {
     let new = [
-        ("Drain", Frame::Drain { shard: SHARD, term: super::Term(2), sent: 300 }),
-        ("Drained", Frame::Drained { shard: SHARD, term: super::Term(2), sent: 300 }),
+        ("Drain", Frame::Drain { shard: SHARD, term: Term(2), sent: 300 }),
+        ("Drained", Frame::Drained { shard: SHARD, term: Term(2), sent: 300 }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FIFTH, &frame.encode()).is_err()));
