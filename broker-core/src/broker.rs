@@ -6,6 +6,7 @@
 //! it stores or replicates each intent, and tells the gateway when to respond.
 
 pub(crate) mod admin;
+pub(crate) mod archive;
 pub(crate) mod bridges;
 pub(crate) mod browse;
 pub(crate) mod diagnostics;

@@ -30,6 +30,13 @@ pub mod annotation {
     pub use crate::message::recording::{GAP_TOPIC, RECORDING_ID};
 }
 
+/// The driver's interface to the archive's queue.
+pub mod archive {
+    pub use crate::broker::archive::{ArchivePort, can_record, session_name};
+    pub use crate::gateway::archive::ArchiveDelivery;
+    pub use crate::message::recording::BARRIER_TOPIC;
+}
+
 pub mod architecture {
     pub use crate::architecture::*;
 }

@@ -79,6 +79,7 @@ variants! {
     PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
     AdminOp {
         ChangeSettings = "a cluster changes its settings with `MetaOp::Settings`",
+        MarkArchive = "the archive runs in the operations campaign",
         DeleteSession, DeleteSessionsOf, Barrier, Restore(op), ForgetExchanges, VerifyEpoch,
     }
     RestoreOp { Query, Begin, Abort, Load, Finish, }
@@ -124,6 +125,7 @@ variants! {
     Command {
         StoreDeadLetter = "the simulated operator skips no message",
         SkipMessage = "the simulated operator skips no message",
+        MarkArchive = "the archive runs in the operations campaign",
         ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
         DiscardDeadLetter,
     }

@@ -328,8 +328,8 @@ impl Devices {
 
     /// Applies a change that the other members need at once.
     fn update(&mut self, client_id: &str, change: impl FnOnce(&mut Device)) {
-        // The sessions of federated peers and of bridges are not devices.
-        if crate::message::is_node(client_id) || client_id.starts_with(crate::message::BRIDGE_ID_PREFIX) {
+        // The sessions of federated peers, the archive and bridges are not devices.
+        if crate::message::is_internal(client_id) || client_id.starts_with(crate::message::BRIDGE_ID_PREFIX) {
             return;
         }
         let slot = self.table.slot_of(client_id);

@@ -12,7 +12,7 @@ pub use crate::membership::settings::{
 pub use crate::message::Message;
 pub use error::AdminError;
 
-use crate::base::ids::{ConnId, Index, NodeId, ShardId};
+use crate::base::ids::{ConnId, Incarnation, Index, NodeId, ShardId};
 use crate::base::time::Instant;
 use crate::message::dead_letters::DeadLetter;
 use crate::shard::stuck::QueuedId;
@@ -73,6 +73,15 @@ pub enum Command {
     /// Removes a message from a session's queue, as soon as the client is disconnected. Results in
     /// [`Outcome::Skipped`].
     SkipMessage(QueuedId),
+    /// Appends a barrier's marker to one queue of an archive's session. Results in [`Outcome::Marked`].
+    MarkArchive {
+        /// The shard of the queue.
+        shard: ShardId,
+        /// The session.
+        session: Incarnation,
+        /// The marker's payload.
+        token: u64,
+    },
 }
 
 /// The result of a [`Command`] that took effect.
@@ -98,6 +107,11 @@ pub enum Outcome {
     Backup(backup::BackupResponse),
     /// The message will not be sent again.
     Skipped,
+    /// The marker follows all messages that were acknowledged before the command.
+    Marked {
+        /// False if the shard has no queue for the session, and therefore no marker.
+        has_queue: bool,
+    },
 }
 
 /// Administration of a node and of its cluster.

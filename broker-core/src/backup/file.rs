@@ -191,6 +191,11 @@ impl<R: Read> Reader<R> {
         &self.header
     }
 
+    /// The users, access rules and other settings.
+    pub fn settings(&self) -> &SettingsEntries {
+        &self.settings
+    }
+
     /// The number of bytes read so far.
     pub fn bytes(&self) -> u64 {
         self.at.offset

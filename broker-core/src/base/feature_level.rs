@@ -147,6 +147,9 @@ impl FeatureLevel {
     pub(crate) const BRIDGED_EXPIRY: FeatureLevel = FeatureLevel::SIXTH;
     /// A recording subscription queues QoS 0, keeps expired messages, and is told of dropped ones.
     pub(crate) const RECORDING: FeatureLevel = FeatureLevel::SIXTH;
+    /// Members keep copies of the archive.
+    #[doc(hidden)]
+    pub const ARCHIVE: FeatureLevel = FeatureLevel::SIXTH;
     /// A message from another site's bridge can keep its arrival time.
     pub(crate) const ORIGIN_TIMES: FeatureLevel = FeatureLevel::SIXTH;
     /// A rule for silent topics can exclude topics.

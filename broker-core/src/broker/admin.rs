@@ -8,6 +8,7 @@ use crate::admin::{
 };
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
@@ -197,6 +198,12 @@ impl Node {
                     Op::Connection(Box::new(ConnectionOp::Skip { session, position })),
                 )]
             }
+            Command::MarkArchive { .. } if self.gateway.turn().annotator.level < FeatureLevel::ARCHIVE => {
+                return Err(AdminError::NotUpgraded);
+            }
+            Command::MarkArchive { shard, session, token } => {
+                vec![to_shard(shard, AdminOp::MarkArchive { session, token })]
+            }
             Command::DeleteSession { client_id } if is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
             }
@@ -269,6 +276,9 @@ impl Commands {
             }
             Response::Shard(Verdict::Admin(AdminVerdict::Restore(status))) => {
                 Ok(Outcome::Backup(BackupResponse::Restore(status)))
+            }
+            Response::Shard(Verdict::Admin(verdict @ (AdminVerdict::Applied | AdminVerdict::Fenced))) => {
+                Ok(Outcome::Marked { has_queue: verdict == AdminVerdict::Applied })
             }
             Response::Chunk(chunk) => Ok(Outcome::Backup(BackupResponse::Chunk(chunk))),
             Response::Shard(_) => Err(AdminError::Undecided),

@@ -1,6 +1,7 @@
 //! A mutable borrow of one connection and the gateway's shared state. It lets a batch of packets be
 //! handled with a single connection lookup.
 
+use super::archive::ArchiveOutbox;
 use super::connect::refusal::ConnRefusal;
 use super::connected_client::ConnectedClient;
 use super::connection::{Conn, ConnState};
@@ -223,6 +224,7 @@ pub(super) struct Shared {
     pub(super) load_shedder: LoadShedder,
     pub(super) turn: Turn,
     pub(super) intents: IntentQueue,
+    pub(super) archive: ArchiveOutbox,
     /// Connections with bytes to send.
     pub(super) dirty: Vec<ConnId>,
     /// Connections that are scheduled for delivery, because they may be able to send queued
@@ -254,6 +256,7 @@ impl Shared {
             rates: RateLimits::default(),
             load_shedder: LoadShedder::default(),
             turn: Turn::new(),
+            archive: ArchiveOutbox::default(),
             intents: IntentQueue::default(),
             dirty: Vec::new(),
             ready: Vec::new(),

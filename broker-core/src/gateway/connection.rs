@@ -83,6 +83,8 @@ pub(crate) struct Conn {
     /// asked for them.
     pub(crate) supports_annotations: bool,
     pub(crate) bridge: Option<BridgeRole>,
+    /// Whether the connection feeds this node's copy of the archive.
+    pub(crate) is_archive: bool,
     pub(crate) framer: Framer,
     pub(crate) send_buffer: SendBuffer,
     /// The protocol version, once it is known.
@@ -113,6 +115,7 @@ impl Conn {
             supports_audience: false,
             supports_annotations: false,
             bridge: None,
+            is_archive: false,
             framer: Framer::new(if is_peer {
                 audience::packet_bytes_max(limits)
             } else {
@@ -135,9 +138,9 @@ impl Conn {
         self.bridge == Some(BridgeRole::Local)
     }
 
-    /// Whether the other end is a client, and neither a peer node nor one of this node's bridges.
+    /// Whether the other end is a client, and neither a peer node nor this node's archive or bridges.
     pub(crate) fn is_client(&self) -> bool {
-        !self.is_peer && !self.is_local_bridge()
+        !self.is_peer && !self.is_local_bridge() && !self.is_archive
     }
 
     /// The client identifier, once it is known.

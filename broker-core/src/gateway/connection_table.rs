@@ -12,7 +12,7 @@ use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{Connect, QoS};
 use crate::codec::{ReasonCode, Version};
-use crate::message::{Message, is_node};
+use crate::message::{Message, is_internal};
 use crate::probe::Probe;
 use crate::replication::Receipt;
 use crate::shard::{Attachment, Owner};
@@ -55,7 +55,7 @@ impl ConnectionTable {
         self.conns.len()
     }
 
-    /// Returns the number of connected clients, excluding peer nodes.
+    /// Returns the number of connected clients, excluding peer nodes and the archive.
     pub(super) fn client_count(&self) -> usize {
         self.by_client_id.len() - self.peers
     }
@@ -138,7 +138,7 @@ impl ConnectionTable {
             self.unindex_client_id(earlier, client_id);
         }
         if self.by_client_id.insert(client_id, id.0) {
-            self.peers += usize::from(is_node(client_id));
+            self.peers += usize::from(is_internal(client_id));
         }
     }
 
@@ -152,7 +152,7 @@ impl ConnectionTable {
 
     fn unindex_client_id(&mut self, id: ConnId, client_id: &str) {
         if self.by_client_id.remove(client_id, id.0) {
-            self.peers -= usize::from(is_node(client_id));
+            self.peers -= usize::from(is_internal(client_id));
         }
     }
 

@@ -20,6 +20,7 @@
 //! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer`, `Presence` | `ConnCounters` |
 
 pub(crate) mod annotator;
+pub(crate) mod archive;
 mod client;
 pub mod connect;
 pub mod connected_client;

@@ -256,6 +256,7 @@ impl Op {
             Op::Backlog(op) if matches!(**op, BacklogOp::DropExpired(_)) => FeatureLevel::EAGER_EXPIRY,
             Op::Backlog(_) => FeatureLevel::MESSAGE_SEGMENTS,
             Op::SetReadRules { .. } => FeatureLevel::READ_RULES,
+            Op::Admin(op) if matches!(**op, AdminOp::MarkArchive { .. }) => FeatureLevel::ARCHIVE,
             Op::Admin(_) => FeatureLevel::ADMINISTRATION,
             Op::Connection(_) => FeatureLevel::CONNECTION_REPORTS,
             Op::ProgressBatch(_) => FeatureLevel::PROGRESS_BATCHES,

@@ -23,6 +23,7 @@ use crate::base::time::WallTime;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::Message;
+use crate::message::recording::is_archive;
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
@@ -384,6 +385,11 @@ impl Participants {
         message: &Message,
     ) -> bool {
         subscription.excludes(&self.by_session[&session].client_id, message)
+    }
+
+    /// Whether `recipient` is a copy of the archive, which publishers must not notice.
+    pub(super) fn is_archive(&self, recipient: &Recipient) -> bool {
+        recipient.is_recording && is_archive(&self.by_session[&recipient.session].client_id)
     }
 
     /// The recipients of a message through non-shared subscriptions, ordered by session.

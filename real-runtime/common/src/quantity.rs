@@ -47,3 +47,12 @@ pub(crate) fn multiply(digits: &str, unit: i128) -> Result<i128, ParseError> {
 pub(crate) fn divide(value: i128, divisor: i128) -> Result<i128, ParseError> {
     if value % divisor == 0 { Ok(value / divisor) } else { Err(ParseError::TooPrecise) }
 }
+
+/// Formats a size for people, such as `1.5 GiB`.
+pub fn format_bytes(bytes: u64) -> String {
+    match bytes.checked_ilog2().unwrap_or(0) {
+        0..20 => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        20..30 => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
+        _ => format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30)),
+    }
+}

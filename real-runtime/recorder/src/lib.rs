@@ -1,4 +1,4 @@
-//! Records MQTT messages in an SQLite database, and exports them.
+//! Records MQTT messages in an SQLite database, and exports them. [`archive`] is the file that a node keeps.
 //!
 //! The recorder has two threads, so that it reads and pings while a commit is slow or fails:
 //!
@@ -11,6 +11,7 @@
 //!
 //! **Internal to Quorate.** Only the commands and the schema are covered by the compatibility promise.
 
+pub mod archive;
 mod connection;
 mod database;
 mod driver;

@@ -104,11 +104,16 @@ impl Reading {
 
     /// Whether SQLite's text functions can handle the payload.
     pub(crate) fn is_text(&self) -> bool {
-        !self.payload.contains(&0) && str::from_utf8(&self.payload).is_ok()
+        is_text(&self.payload)
     }
 }
 
-fn to_json(properties: &PublishProperties, expiry_s: Option<u32>) -> Option<String> {
+/// See [`Reading::is_text`].
+pub(crate) fn is_text(payload: &[u8]) -> bool {
+    !payload.contains(&0) && str::from_utf8(payload).is_ok()
+}
+
+pub(crate) fn to_json(properties: &PublishProperties, expiry_s: Option<u32>) -> Option<String> {
     let mut object = Map::new();
     let mut add =
         |name: &str, value: Option<Value>| object.extend(value.map(|value| (name.to_owned(), value)));

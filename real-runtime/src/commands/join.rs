@@ -5,6 +5,7 @@ mod current_members;
 mod in_place;
 
 use crate::commands::invitation::token::{Token, now_s};
+use crate::commands::members::last_copy::LastCopy;
 use crate::commands::members::{client_from_config, members_at, rejoined, request_from_any_node};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{
@@ -75,6 +76,8 @@ pub(crate) struct Options {
     /// Exit after joining, so that a service manager starts the node
     #[arg(long)]
     no_serve: bool,
+    #[command(flatten)]
+    last_copy: LastCopy,
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -88,7 +91,11 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     }
     let token = options.token.clone().expect("a token is required without --config");
     let args = JoinArgs { token, folder: options.folder.clone() };
-    let node = redeem_token(options.replace, options.via.as_ref(), &args)?;
+    let node = redeem_token(
+        options.replace.map(|old| (NodeId(old), options.last_copy)),
+        options.via.as_ref(),
+        &args,
+    )?;
     if !options.no_serve {
         return serve_joined(node, &args.folder);
     }
@@ -110,7 +117,11 @@ pub fn run(args: &JoinArgs) -> Result<(), Failure> {
 
 /// Creates and enters the node's directory, and adds the node to the cluster. The new member replaces the
 /// member `old`, and first contacts the host `via`, if given.
-fn redeem_token(old: Option<u32>, via: Option<&Host>, args: &JoinArgs) -> Result<NodeId, Failure> {
+fn redeem_token(
+    old: Option<(NodeId, LastCopy)>,
+    via: Option<&Host>,
+    args: &JoinArgs,
+) -> Result<NodeId, Failure> {
     let text = match args.token.as_str() {
         "-" => text_file::read_stream(io::stdin(), TOKEN_BYTES_MAX)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -137,7 +148,7 @@ fn redeem_token(old: Option<u32>, via: Option<&Host>, args: &JoinArgs) -> Result
         write(file, text)?;
     }
     let runtime = runtime::current_thread()?;
-    let node = join_cluster(&runtime, &token, &host, old.map(NodeId), via);
+    let node = join_cluster(&runtime, &token, &host, old, via);
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     node
@@ -183,9 +194,10 @@ fn join_cluster(
     runtime: &Runtime,
     token: &Token,
     host: &Host,
-    old: Option<NodeId>,
+    replaced: Option<(NodeId, LastCopy)>,
     via: Option<&Host>,
 ) -> Result<NodeId, Failure> {
+    let (old, last_copy) = replaced.unzip();
     let tasks = LocalSet::new();
     // The real node ID is not known yet, but the configuration needs one. This placeholder is never
     // sent to a member.
@@ -229,6 +241,7 @@ fn join_cluster(
              or create a new token with `quorate invite`"
         )));
     }
+    tasks.block_on(runtime, last_copy.unwrap_or_default().check(&client, &directory, &change))?;
     write(PENDING_CONFIG_FILE, &text)?;
     old.into_iter().for_each(|old| client.avoid(old));
     tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;

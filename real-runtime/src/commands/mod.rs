@@ -4,6 +4,8 @@
 //! and, where it can be called as a library, its argument struct and `run`. This module only
 //! assembles the definitions and dispatches. The doc comments of options are their help texts.
 
+#[cfg(not(madsim))]
+mod archive;
 mod backup;
 mod bench;
 pub mod certs;
@@ -96,11 +98,13 @@ pub(crate) enum Command {
     Sessions(admin::traffic::sessions::Options),
     Retained(admin::traffic::retained::Options),
     Publish(admin::traffic::publish::Options),
-    #[cfg(not(madsim))]
-    Recorder(recorder::Options),
     Bridges(admin::traffic::bridges::Options),
     #[cfg(not(madsim))]
+    Archive(archive::Options),
+    #[cfg(not(madsim))]
     Export(export::Options),
+    #[cfg(not(madsim))]
+    Recorder(recorder::Options),
     Users(admin::access::users::Options),
     Acl(admin::access::acl::Options),
     Bans(admin::access::bans::Options),
@@ -179,6 +183,8 @@ pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
         #[cfg(not(madsim))]
         Command::Recorder(options) => recorder::execute(options),
         Command::Bridges(options) => admin::traffic::bridges::execute(options),
+        #[cfg(not(madsim))]
+        Command::Archive(options) => archive::execute(options),
         #[cfg(not(madsim))]
         Command::Export(options) => export::execute(options),
         Command::Users(options) => admin::access::users::execute(options),

@@ -43,6 +43,20 @@ pub(crate) struct ConnectionOptions {
     /// The CA of an https:// URL [default: that of the connection or configuration, or the system's]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING, display_order = 0)]
     pub(super) ca_file: Option<PathBuf>,
+    /// Whether the token of a connection or configuration file is left unread.
+    #[arg(skip)]
+    omits_token: bool,
+}
+
+impl ConnectionOptions {
+    /// The same options for a user who logs in with a password, and may lack the token's file.
+    #[cfg(not(madsim))]
+    pub(super) fn without_token(&self) -> Result<Self, Failure> {
+        match self.token_file {
+            Some(_) => Err(Failure::usage("--user and --token-file both log in; pass only one")),
+            None => Ok(ConnectionOptions { omits_token: true, ..self.clone() }),
+        }
+    }
 }
 
 /// Whether any connection option is on the command line.
@@ -175,6 +189,7 @@ fn socket_failure(data: &Path, error: &io::Error) -> Failure {
 /// The nodes of `connection`, whose values `--url`, `--token-file` and `--ca-file` override.
 fn with_overrides(options: &ConnectionOptions, connection: SavedConnection) -> Result<Nodes, Failure> {
     let SavedConnection { urls, token_file, ca_file } = connection;
+    let token_file = token_file.filter(|_| !options.omits_token);
     let urls = options.url.as_ref().map_or(urls, |url| vec![url.clone()]);
     let clients = || -> Result<Vec<Client>, ClientError> {
         let mut clients: Vec<Client> = Vec::new();

@@ -8,6 +8,7 @@ use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Incarnation, Position};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::message::recording::is_archive;
 use crate::message::{BRIDGE_ID_PREFIX, Message};
 use crate::shard::Owner;
 use crate::shard::admin::record::{Delivery, Exchanges, Record, SessionBackup};
@@ -175,7 +176,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
                 };
                 (filter.clone(), Subscription { options, id: None })
             }));
-        } else if client_id.is_empty() || client_id.starts_with(BRIDGE_ID_PREFIX) {
+        } else if client_id.is_empty() || client_id.starts_with(BRIDGE_ID_PREFIX) || is_archive(client_id) {
             return self.warn("Sessions left out because their client identifier is reserved", client_id);
         } else if session.expiry_s == 0 || session.expires_at.is_some_and(|at| at <= now) {
             return self

@@ -10,6 +10,7 @@ use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectW
 use crate::codec::{Dialect, ReasonCode};
 use crate::gateway::connection::{Attaching, Conn, ConnState};
 use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
+use crate::message::recording::is_archive;
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
 use crate::shard::entry::Will;
 use crate::shard::session::NEVER_S;
@@ -185,9 +186,16 @@ impl Admission {
         }
         let name = self.client_ids.resolve(&connect.client_id, login_name(connect.user_name.as_ref()));
         let name = name.map_err(|why| ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, &why))?;
-        if matches!(&name, ResolvedId::Given(client_id) if client_id.starts_with(BRIDGE_ID_PREFIX))
-            || matches!(&name, ResolvedId::Assigned(prefix) if prefix.starts_with(BRIDGE_ID_PREFIX))
-        {
+        let start: &str = match &name {
+            ResolvedId::Given(client_id) => client_id,
+            ResolvedId::Assigned(prefix) => prefix,
+        };
+        if is_archive(start) {
+            let why =
+                "client identifiers that start with \"$archive/\" are reserved for the broker's archive";
+            return Err(ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, why));
+        }
+        if start.starts_with(BRIDGE_ID_PREFIX) {
             let why =
                 "client identifiers that start with \"$bridge/\" are reserved for the broker's own bridges";
             return Err(ConnRefusal::new(ReasonCode::ClientIdentifierNotValid, why));
@@ -300,11 +308,11 @@ impl Admission {
     }
 }
 
-/// The connection parameters of one of this node's bridges, to which the limits for clients do not apply.
-pub(super) fn admit_bridge(
+/// The connection parameters of this node's archive or bridges, to which the limits for clients do not apply.
+pub(super) fn admit_internal(
     connect: Box<Connect>,
     permissions: Arc<Permissions>,
-    limits: &Limits,
+    receive_max: u16,
 ) -> Attaching {
     Attaching {
         connect,
@@ -314,7 +322,7 @@ pub(super) fn admit_bridge(
         reconnect_risk: None,
         expiry_s: NEVER_S,
         keep_alive_s: 0,
-        receive_max: limits.inflight_max,
+        receive_max,
         permissions,
     }
 }

@@ -133,7 +133,10 @@ impl Gateway {
         if !self.admission.is_draining() {
             return;
         }
-        let open = |conn: &Conn| !matches!(conn.state, ConnState::AwaitingConnect | ConnState::Closing);
+        // A drained member records until its copy of the archive has moved.
+        let open = |conn: &Conn| {
+            !conn.is_archive && !matches!(conn.state, ConnState::AwaitingConnect | ConnState::Closing)
+        };
         let batch: Vec<ConnId> =
             self.conns.iter().filter(|(_, conn)| open(conn)).map(|(id, _)| id).take(count).collect();
         for id in batch {

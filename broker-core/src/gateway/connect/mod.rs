@@ -49,6 +49,9 @@ use std::sync::Arc;
 /// with a CONNACK. Further sockets are closed without a response.
 const EXCESS_CONNECTIONS_MAX: usize = 64;
 
+/// The number of messages that the archive can store with one sync.
+const ARCHIVE_WINDOW: u16 = 1_024;
+
 /// The reason in the events for [`Decision::BadUserNameOrPassword`].
 pub const BAD_CREDENTIALS: &str = "the user name or password is wrong";
 /// The reason in the events for [`Decision::NotAuthorized`].
@@ -286,7 +289,9 @@ impl Gateway {
             return Err(ConnRefusal::new(ReasonCode::NotAuthorized, why));
         }
         let (attaching, mut will) = if role == Some(BridgeRole::Local) {
-            (admission::admit_bridge(connect, permissions, &self.limits), None)
+            (admission::admit_internal(connect, permissions, self.limits.inflight_max), None)
+        } else if self.conns.get(id).is_some_and(|conn| conn.is_archive) {
+            (admission::admit_internal(connect, permissions, ARCHIVE_WINDOW), None)
         } else {
             self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?
         };
@@ -432,6 +437,23 @@ impl Gateway {
         conn.version = Some(Version::V5);
         conn.state = ConnState::Authenticating(Box::new(connect));
         self.authenticated(id, Decision::Allowed(Arc::new(Permissions::all())));
+    }
+
+    /// Opens the internal connection to the archive's durable `session`. An earlier one must have been closed.
+    /// Returns false if this node is shutting down.
+    pub(crate) fn open_for_archive(&mut self, id: ConnId, session: ByteString) -> bool {
+        if self.admission.is_stopping() {
+            return false;
+        }
+        let mut connect = Connect { clean_start: false, ..Connect::new(Version::V5, session) };
+        connect.properties.session_expiry_s = Some(NEVER_S);
+        self.shared.archive = Default::default();
+        let conn = self.add(id, "archive".to_owned(), false);
+        conn.is_archive = true;
+        conn.version = Some(Version::V5);
+        conn.state = ConnState::Authenticating(Box::new(connect));
+        self.authenticated(id, Decision::Allowed(Arc::new(Permissions::all())));
+        true
     }
 
     /// Starts the delivery to a bridge, with at most `window` messages in flight.

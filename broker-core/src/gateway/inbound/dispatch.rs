@@ -185,7 +185,7 @@ impl Client<'_> {
         // Check the full filter text, including any `$share/NAME/` prefix, because the prefix is
         // stored too. A peer has checked its groups already, and spells `$queue/` with a longer prefix.
         let is_peer_group = self.conn.is_peer && filter.share().is_some();
-        if !is_peer_group && !self.limits.allow_topic(text) {
+        if !is_peer_group && !self.conn.is_archive && !self.limits.allow_topic(text) {
             self.limit_reached(TOPIC_LIMITS);
             let why = format!("SUBSCRIBE is refused: {}", self.limits.describe_topic_excess(text));
             self.log_refused_request(ReasonCode::TopicFilterInvalid, &why);

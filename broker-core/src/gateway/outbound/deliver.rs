@@ -9,6 +9,7 @@ use crate::base::time::WallTime;
 use crate::codec::packet::{Ack, Packet, QoS, Version};
 use crate::codec::{PublishHead, ReasonCode};
 use crate::event::{DropReason, Event};
+use crate::gateway::archive::ArchiveDelivery;
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
@@ -32,6 +33,10 @@ impl Client<'_> {
     /// Sends a message to a clean session, or a QoS 0 message to any session. Queues the message if
     /// the in-flight window or the send buffer is full.
     pub(crate) fn deliver(&mut self, live: &mut LiveMessage<'_>, options: DeliveryOptions<'_>) {
+        // The archive reads only its queue. Live QoS 0 has bypassed the log, so not all copies would get it.
+        if self.conn.is_archive {
+            return;
+        }
         if self.awaits_suback(live.message()) {
             self.start_suback_timeout();
             return self.hold_for_suback(live, options);
@@ -235,7 +240,12 @@ impl Client<'_> {
         let mut has_sent = false;
         loop {
             let buffered = self.conn.send_buffer.bytes();
-            let has_space = buffered <= self.send_high_watermark();
+            let is_archive = self.conn.is_archive;
+            let has_space = if is_archive {
+                self.shared.archive.has_space()
+            } else {
+                buffered <= self.send_high_watermark()
+            };
             let connected = self.connected();
             let quota = if connected.awaits_retransmissions(shard) { 0 } else { connected.quota() };
             let Some(cursor) = connected.cursors.get_mut(shard) else { return Ok(()) };
@@ -265,6 +275,12 @@ impl Client<'_> {
                 Pending::Release => {
                     let packet = cursor.window.send_release();
                     self.send(Packet::PubRel(Ack::new(packet, ReasonCode::Success)))?;
+                }
+                Pending::Message { queued, message, .. } if is_archive => {
+                    let (id, offset) = (cursor.window.next_id(), queued.offset);
+                    cursor.window.send_publish(QoS::AtLeastOnce);
+                    let message = Message::clone(message);
+                    self.deliver_to_archive(ArchiveDelivery { id, shard, position, offset, message });
                 }
                 Pending::Message { queued, message, maybe_sent } if queued.qos == QoS::AtMostOnce => {
                     let corrected = queue.corrected(queued, message);

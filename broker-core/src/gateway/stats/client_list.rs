@@ -75,13 +75,13 @@ impl ConnectionTable {
     /// Iterates over the connected clients, excluding peer nodes.
     pub(crate) fn client_views(&self, now: Instant) -> impl Iterator<Item = (ConnId, ClientView)> {
         self.iter()
-            .filter(|(_, conn)| !conn.is_peer)
+            .filter(|(_, conn)| !conn.is_peer && !conn.is_archive)
             .filter_map(move |(id, conn)| Some((id, client_view(conn, conn.connected()?, now))))
     }
 
     /// Returns the details of the connected client with the identifier `client`.
     pub(crate) fn client_entry(&self, client: &str, now: Instant) -> Option<ClientEntry<'_>> {
-        let conn = self.get(self.of_client_id(client)?).filter(|conn| !conn.is_peer)?;
+        let conn = self.get(self.of_client_id(client)?).filter(|conn| !conn.is_peer && !conn.is_archive)?;
         let connected = conn.connected()?;
         let subscriptions = connected.subscriptions.iter();
         Some(ClientEntry {

@@ -44,6 +44,14 @@ pub enum AdminOp {
         /// Whether to also release the packet identifiers of the session's QoS 2 publishes.
         release_inbound: bool,
     },
+    /// Appends a barrier's marker to the queue of an archive's session. Results in [`AdminVerdict::Fenced`] if
+    /// the shard has no such queue.
+    MarkArchive {
+        /// The session.
+        session: Incarnation,
+        /// Identifies the barrier.
+        token: u64,
+    },
 }
 
 /// The result of an [`AdminOp`]. The variant order is part of the on-disk format.
@@ -88,7 +96,8 @@ impl AdminOp {
             | AdminOp::Barrier
             | AdminOp::Restore(_)
             | AdminOp::ForgetExchanges { .. }
-            | AdminOp::VerifyEpoch { .. } => 0,
+            | AdminOp::VerifyEpoch { .. }
+            | AdminOp::MarkArchive { .. } => 0,
         }
     }
 }

@@ -117,6 +117,7 @@ fn operation_encodings_are_stable() {
             session: crate::shard::Attachment { incarnation: SESSION, epoch: crate::ids::Epoch(2) },
             release_inbound: true,
         },
+        AdminOp::MarkArchive { session: SESSION, token: 9 },
     ];
     check_golden_nested("Op", &ops.map(|op| ("Admin", Op::Admin(Box::new(op)))));
 }

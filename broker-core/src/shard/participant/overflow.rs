@@ -61,13 +61,15 @@ pub(in crate::shard) fn refuses(
     if !has_policy(messages, Overflow::Refuse) || is_node(&message.publisher) {
         return false;
     }
-    participants.recipients(message).iter().filter(|recipient| recipient.qos > QoS::AtMostOnce).any(
-        |recipient| {
+    participants
+        .recipients(message)
+        .iter()
+        .filter(|it| it.qos > QoS::AtMostOnce && !participants.is_archive(it))
+        .any(|recipient| {
             let limits = limits_of(recipient.session, participants, messages, configured);
             let (count, bytes) = participants.by_session()[&recipient.session].queue.backlog();
             count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max
-        },
-    )
+        })
 }
 
 /// Drops the oldest messages of a full queue, if the policy says so, until a message of `size` can be

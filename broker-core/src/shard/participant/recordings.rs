@@ -57,6 +57,10 @@ impl Recordings {
         self.filters.iter().flat_map(|(session, filters)| filters.iter().map(|filter| (*session, filter)))
     }
 
+    pub(in crate::shard) fn sessions(&self) -> impl Iterator<Item = Incarnation> {
+        self.filters.keys().copied()
+    }
+
     /// Adds `gap` to the unreported gap of a queue that ends at `tail`.
     pub(in crate::shard) fn on_dropped(&mut self, session: Incarnation, gap: Gap, tail: Position) {
         match self.gaps.get_mut(&session) {

@@ -65,6 +65,10 @@ impl ShardState {
                     .flat_map(|one| &one.inbound);
                 AdminVerdict::Verified(held.copied().collect())
             }
+            AdminOp::MarkArchive { session, token } => match self.topics.mark(*session, *token, effects) {
+                true => AdminVerdict::Applied,
+                false => AdminVerdict::Fenced,
+            },
             AdminOp::DeleteSession(client_id) => {
                 let session = self.sessions.find(client_id);
                 self.delete_sessions(session.as_slice(), effects)

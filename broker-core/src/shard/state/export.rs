@@ -8,7 +8,7 @@ use crate::base::ids::{Incarnation, Offset, Position, ShardId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::{SharedMap, Walk};
 use crate::base::time::WallTime;
-use crate::message::{BRIDGE_ID_PREFIX, Message, is_node};
+use crate::message::{BRIDGE_ID_PREFIX, Message, is_internal};
 use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
 use crate::shard::backlog::Lookup;
 use crate::shard::downtime::Downtimes;
@@ -157,7 +157,7 @@ impl SessionExporter {
             let delay_ms = record.will_due.map_or(u64::from(will.delay_s) * 1_000, left_ms);
             (WillBackup { message: Rc::new(will.message.clone()), expiry_s: will.expiry_s }, delay_ms)
         });
-        if is_node(&record.client_id) {
+        if is_internal(&record.client_id) {
             return Step::Skipped;
         }
         if !record.durable || record.expiry_s == 0 {
@@ -268,7 +268,7 @@ impl QueueCursor {
 impl MessageExporter {
     fn step(&mut self, sealed: impl FnOnce(Offset) -> Lookup) -> Step {
         if let Some((session, participant)) = self.participants.next(|session, one| (*session, one.clone())) {
-            if is_node(&participant.client_id) {
+            if is_internal(&participant.client_id) {
                 return Step::Skipped;
             }
             if self.pending.cursors.has_cursor(Reader::Session(session)) {

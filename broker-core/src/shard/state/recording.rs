@@ -6,7 +6,9 @@ use super::topics::Topics;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Offset};
 use crate::codec::QoS;
-use crate::message::recording::{Gap, RECORDING_ID};
+use crate::message::Message;
+use crate::message::annotation::Annotation;
+use crate::message::recording::{Gap, RECORDING_ID, barrier_marker, is_archive};
 use crate::shard::participant::Recipient;
 use crate::shard::queue::Queued;
 use crate::shard::verdict::Effect;
@@ -31,10 +33,18 @@ impl ShardState {
     /// filter can match, the first lists it.
     pub(crate) fn absent_recorders(&self) -> impl Iterator<Item = &str> {
         self.topics.participants.recordings.iter().filter_map(|(session, filter)| {
-            let participant = self.participant(session).filter(|it| it.bound.is_none())?;
+            let participant =
+                self.participant(session).filter(|it| it.bound.is_none() && !is_archive(&it.client_id))?;
             let is_listed = self.context.shards_of(filter).iter().next() == Some(self.context.shard);
             is_listed.then_some(&*participant.client_id)
         })
+    }
+
+    /// The queues of the archive's sessions that have a subscription in this shard, each with its number of
+    /// messages and bytes.
+    pub(crate) fn archive_queues(&self) -> impl Iterator<Item = (&str, (u32, u64))> {
+        let queues = self.topics.participants.recordings.sessions().filter_map(|it| self.participant(it));
+        queues.filter(|it| is_archive(&it.client_id)).map(|it| (&*it.client_id, it.queue.backlog()))
     }
 }
 
@@ -85,17 +95,44 @@ impl Topics {
         {
             return;
         }
-        let Some(unreported) = self.participants.recordings.gaps.remove(&session) else { return };
-        let notice = Rc::new(unreported.gap.to_notice());
+        self.push_gap(session, effects);
+    }
+
+    /// Appends a barrier's marker to the queue of an archive's `session`, behind its unreported gap. Returns false
+    /// if there is no such queue.
+    pub(super) fn mark(&mut self, session: Incarnation, token: u64, effects: &mut Vec<Effect>) -> bool {
+        let has_queue = self.participants.get(session).is_some_and(|it| is_archive(&it.client_id));
+        if has_queue {
+            self.push_gap(session, effects);
+            self.push_notice(session, barrier_marker(token), effects);
+        }
+        has_queue
+    }
+
+    /// Stores a copy of `message` with the shard's time, because all copies of the archive need the same one.
+    pub(super) fn append_timestamped(&mut self, message: &Message, context: &ShardContext) -> Offset {
+        let mut copy = message.clone();
+        let arrived_at = Some(context.clock.wall(context.time));
+        copy.annotate(Annotation { arrived_at, queues_qos0: message.queues_qos0() });
+        self.messages.append_as(Rc::new(copy), false)
+    }
+
+    fn push_gap(&mut self, session: Incarnation, effects: &mut Vec<Effect>) {
+        if let Some(unreported) = self.participants.recordings.gaps.remove(&session) {
+            self.push_notice(session, unreported.gap.to_notice(), effects);
+        }
+    }
+
+    fn push_notice(&mut self, session: Incarnation, notice: Message, effects: &mut Vec<Effect>) {
         let size = notice.size();
         let queued = Queued {
-            offset: self.messages.append_as(notice, false),
+            offset: self.messages.append_as(Rc::new(notice), false),
             qos: QoS::AtLeastOnce,
             retain: false,
             subscription_ids: vec![RECORDING_ID],
             group: None,
         };
-        self.participants.get_mut(session).expect("a connected session has a queue").queue.push(queued, size);
+        self.participants.get_mut(session).expect("the caller has found the queue").queue.push(queued, size);
         effects.push(Effect::Ready(session));
     }
 }

@@ -7,6 +7,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{COUNTER_MAX, Epoch, Incarnation, Position};
 use crate::base::time::Duration;
 use crate::codec::packet::QoS;
+use crate::message::recording::is_archive;
 use crate::message::{Message, is_node};
 use crate::shard::admin::record::{Delivery, SessionBackup, WillBackup};
 use crate::shard::admin::restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
@@ -40,7 +41,7 @@ impl ShardState {
         let loading_of = |backup: &u64| loading.filter(|progress| progress.backup == *backup);
         let (mut sessions, mut retained) = (0, 0);
         if matches!(op, RestoreOp::Query | RestoreOp::Begin { .. }) {
-            sessions = self.sessions().filter(|record| record.durable).count() as u64;
+            sessions = self.sessions().filter(|it| it.durable && !is_archive(&it.client_id)).count() as u64;
             retained = self.client_retained_count() as u64;
         }
         match op {

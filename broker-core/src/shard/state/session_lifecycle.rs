@@ -11,6 +11,7 @@ use crate::base::time::{Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::SessionEnd;
+use crate::message::recording::is_archive;
 use crate::message::{Message, is_node};
 use crate::shard::admin::AdminState;
 use crate::shard::deadlines::ALIVE_INTERVAL;
@@ -420,6 +421,7 @@ impl SessionLifecycle<'_> {
         record.subscriptions.len() < self.router.context.limits.subscriptions_max as usize
             || record.subscriptions.contains_key(filter)
             || is_node(&record.client_id)
+            || (is_archive(&record.client_id) && self.router.context.level >= FeatureLevel::ARCHIVE)
     }
 
     fn add_subscription(&mut self, session: Incarnation, filter: &TopicFilter, subscription: Subscription) {

@@ -145,7 +145,7 @@ impl Topics {
         let mut matched = false;
         if self.participants.has_routes() {
             for recipient in self.participants.recipients(message) {
-                matched = true;
+                matched |= !self.participants.is_archive(&recipient);
                 deliver(recipient.volatile(message));
             }
         }
@@ -486,9 +486,10 @@ impl Topics {
         effects.push(Effect::Live { message: message.clone(), hearers: qos0_gateways });
         let mut recipients = self.recipients(message);
         let groups = if self.shared.queues_for(message) { self.shared.targets(message) } else { Vec::new() };
-        let mut matched = !recipients.is_empty() || !queueing_gateways.is_empty();
+        let mut matched =
+            recipients.iter().any(|it| !self.participants.is_archive(it)) || !queueing_gateways.is_empty();
         // Store up to two copies: one pinned in memory, and one that may move to disk with session queues.
-        let (mut stored, mut sealable) = (None, None);
+        let (mut stored, mut sealable, mut timestamped) = (None, None, None);
         for mut recipient in recipients.drain(..) {
             let is_marked =
                 shortens_lifetime && recipient.group.is_none() && self.is_bridge(recipient.session);
@@ -512,6 +513,11 @@ impl Topics {
                 self.messages.release(offset);
                 continue;
             }
+            if self.participants.is_archive(&recipient) && message.arrived_at().is_none() {
+                let offset = *timestamped.get_or_insert_with(|| self.append_timestamped(message, context));
+                self.enqueue(recipient, offset, context, effects);
+                continue;
+            }
             let is_pinned = recipient.group.is_some() || !self.messages.seals();
             let copy = if is_pinned { &mut stored } else { &mut sealable };
             let offset = *copy.get_or_insert_with(|| self.messages.append_as(message.clone(), is_pinned));
@@ -530,7 +536,7 @@ impl Topics {
             let entry = HubEntry { offset, tag: None };
             self.hubs.enqueue(gateway, entry, unlogged_id, &mut self.messages, context.hub_limits(), effects);
         }
-        for offset in stored.into_iter().chain(sealable) {
+        for offset in stored.into_iter().chain(sealable).chain(timestamped) {
             self.messages.release(offset);
         }
         matched

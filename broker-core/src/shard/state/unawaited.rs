@@ -6,6 +6,7 @@
 use super::ShardState;
 use crate::base::feature_level::FeatureLevel;
 use crate::codec::QoS;
+use crate::message::recording::is_archive;
 use crate::shard::entry::{Attachment, Detach, Op};
 use crate::shard::peer::PeerOp;
 use crate::topic::TopicName;
@@ -40,9 +41,11 @@ impl ShardState {
         }
     }
 
-    /// Whether a shared subscription or a connected durable session matches `topic`.
+    /// Whether a shared subscription or a connected durable session matches `topic`. The archive is in no hurry.
     pub(crate) fn has_connected_subscriber(&self, topic: &TopicName) -> bool {
-        let is_connected = |session| self.participant(session).is_some_and(|it| it.bound.is_some());
+        let is_connected = |session| {
+            self.participant(session).is_some_and(|it| it.bound.is_some() && !is_archive(&it.client_id))
+        };
         self.topics.participants.any_route(topic, |session, _| is_connected(session))
             || self.topics.shared.matches(topic)
     }

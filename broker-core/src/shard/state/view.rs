@@ -3,7 +3,8 @@
 use super::ShardState;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::message::{Message, is_node};
+use crate::message::recording::is_archive;
+use crate::message::{Message, is_internal};
 use crate::shard::Owner;
 use crate::shard::participant::overflow;
 use crate::shard::queue::Slot;
@@ -30,8 +31,8 @@ impl ShardState {
             away += u64::from(record.gateway.is_none());
             subscriptions += record.subscriptions.len() as u64;
         }
-        let backlogs =
-            self.topics.participants.by_session().values().map(|participant| participant.queue.backlog());
+        let queues = self.topics.participants.by_session().values().filter(|it| !is_archive(&it.client_id));
+        let backlogs = queues.map(|participant| participant.queue.backlog());
         let (queued_messages, queued_bytes) = backlogs
             .fold((0, 0), |(messages, bytes), (count, size)| (messages + u64::from(count), bytes + size));
         ShardStats {
@@ -94,6 +95,7 @@ impl ShardState {
         let others = self.topics.participants.by_session().iter().filter(|(session, participant)| {
             session.shard() != self.context.shard
                 && participant.queue.backlog().0 > 0
+                && !is_archive(&participant.client_id)
                 && query.includes([&*participant.client_id])
         });
         let others = others.map(|(_, participant)| {
@@ -136,7 +138,7 @@ impl ShardState {
     /// The client sessions whose home is this shard. Excludes the sessions that other nodes hold on
     /// behalf of their clients.
     fn client_sessions(&self) -> impl Iterator<Item = &SessionRecord> {
-        self.sessions.records().values().filter(|record| !is_node(&record.client_id))
+        self.sessions.records().values().filter(|record| !is_internal(&record.client_id))
     }
 
     fn home_view(&self, record: &SessionRecord) -> SessionHome {
@@ -152,7 +154,7 @@ impl ShardState {
 
     /// The sessions of clients, when the shard's clock shows `time`.
     pub(crate) fn session_entries(&self, time: WallTime) -> impl Iterator<Item = SessionEntry<'_>> {
-        let records = self.sessions.records().values().filter(|record| !is_node(&record.client_id));
+        let records = self.sessions.records().values().filter(|record| !is_internal(&record.client_id));
         records.map(move |record| self.session_entry(record, time))
     }
 
@@ -161,7 +163,7 @@ impl ShardState {
         client: &str,
         time: WallTime,
     ) -> Option<(SessionEntry<'_>, Vec<(&TopicFilter, SubscriptionOptions)>)> {
-        let record = self.sessions.find_record(client).filter(|_| !is_node(client))?;
+        let record = self.sessions.find_record(client).filter(|_| !is_internal(client))?;
         let subscriptions = record.subscriptions.iter().map(|(filter, one)| (filter, one.options));
         Some((self.session_entry(record, time), subscriptions.collect()))
     }
@@ -170,7 +172,7 @@ impl ShardState {
         self.topics.participants.by_session().values().filter_map(|participant| {
             let (messages, bytes) = participant.queue.backlog();
             let entry = QueueEntry { client: &participant.client_id, messages: messages.into(), bytes };
-            (messages > 0 && !is_node(entry.client)).then_some(entry)
+            (messages > 0 && !is_internal(entry.client)).then_some(entry)
         })
     }
 

@@ -4,6 +4,7 @@
 //! withhold it from a subscriber, or it was never acknowledged.
 
 use crate::event::{DropReason, Event};
+use crate::message::recording::is_archive;
 use crate::topic::name::DEAD_LETTER_LEVEL;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -52,6 +53,10 @@ impl Drops {
             Event::BacklogDropped { client_id, count, reason } => (Some(client_id), *count, reason),
             _ => return,
         };
+        // The archive repairs its gaps from another copy, or reports them itself.
+        if client.is_some_and(|name| is_archive(name)) {
+            return;
+        }
         let cause = match reason {
             DropReason::QueueFull => DropCause::QueueFull,
             DropReason::SessionEnded if client.is_some_and(|name| name.starts_with("$share/")) => {

@@ -1,5 +1,7 @@
 //! Access control for the HTTP API: tokens, roles and cross-origin requests.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 use quorate_common::admin_types::v1::Role;
 use quorate_common::config::Config;
@@ -165,6 +167,14 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
         let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
         !authority.zip(host).is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host))
     })
+}
+
+/// The user name and the password of HTTP Basic authentication (RFC 7617).
+pub(super) fn basic_login(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
+    let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    let login = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("Basic"))?;
+    let colon = login.iter().position(|byte| *byte == b':')?;
+    Some((String::from_utf8(login[..colon].to_vec()).ok()?, login[colon + 1..].to_vec()))
 }
 
 /// Whether the bearer token in `headers` has the hash `token`.

@@ -1,10 +1,12 @@
 //! An HTTP client for the API of a node, over TCP, TLS or the admin socket.
 
 use super::socket;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper::body::{Body as _, Bytes, Incoming};
+use hyper::body::{Body as _, Bytes, Frame, Incoming};
 use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, TE};
 use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use quorate_common::text_file;
@@ -175,6 +177,15 @@ impl Client {
         Ok(Client { token: Some(token), ..self })
     }
 
+    /// Logs in as an MQTT user instead, which only the archive's routes accept.
+    pub fn with_login(self, user: &str, password: &str) -> Self {
+        let login =
+            HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
+        let mut login = login.expect("Base64 is valid in a header");
+        login.set_sensitive(true);
+        Client { token: Some(login), ..self }
+    }
+
     /// Sends the same token as `other`.
     pub fn with_token_of(self, other: &Client) -> Self {
         Client { token: other.token.clone(), ..self }
@@ -258,26 +269,59 @@ impl Client {
         timeout: Duration,
         on_line: &mut dyn FnMut(&[u8]) -> bool,
     ) -> Result<Response, ClientError> {
-        let failed = |cause| ClientError::Request { address: self.address(), cause };
-        let late = |_| ClientError::Timeout { address: self.address(), timeout };
-        let started = tokio::time::timeout(timeout, self.start(&mut None, Method::GET, path, None)).await;
-        let (_connection, mut response) = started.map_err(late)?.map_err(failed)?;
-        if !response.status().is_success() {
-            return tokio::time::timeout(timeout, read_body(response)).await.map_err(late)?.map_err(failed);
-        }
-        let mut line = Vec::new();
-        'stream: while let Some(frame) = response.frame().await {
-            let frame = frame.map_err(|error| failed(HttpError::Protocol(error)))?;
-            for byte in frame.into_data().unwrap_or_default() {
+        let (mut line, mut is_too_large) = (Vec::new(), false);
+        let on_frame = &mut |frame: Frame<Bytes>| {
+            frame.into_data().unwrap_or_default().into_iter().all(|byte| {
                 match byte {
                     b'\n' if line.is_empty() || on_line(&line) => line.clear(),
-                    b'\n' => break 'stream,
-                    _ if line.len() >= RESPONSE_BYTES_MAX => return Err(failed(HttpError::TooLarge)),
+                    b'\n' => return false,
                     _ => line.push(byte),
                 }
+                is_too_large = line.len() > RESPONSE_BYTES_MAX;
+                !is_too_large
+            })
+        };
+        let response = self.stream(path, (timeout, None), on_frame).await?;
+        match is_too_large {
+            true => Err(ClientError::Request { address: self.address(), cause: HttpError::TooLarge }),
+            false => Ok(response),
+        }
+    }
+
+    /// Like [`Self::stream_lines`], with the frames of the body, including its trailers. `pause_max` limits the
+    /// wait for each frame.
+    ///
+    /// # Errors
+    /// If the connection fails or ends early, or a time limit is exceeded.
+    pub async fn stream(
+        &self,
+        path: &str,
+        (timeout, pause_max): (Duration, Option<Duration>),
+        on_frame: &mut dyn FnMut(Frame<Bytes>) -> bool,
+    ) -> Result<Response, ClientError> {
+        let failed = |cause| ClientError::Request { address: self.address(), cause };
+        let late = |timeout| move |_| ClientError::Timeout { address: self.address(), timeout };
+        let started = tokio::time::timeout(timeout, self.start(&mut None, Method::GET, path, None)).await;
+        let (_connection, mut response) = started.map_err(late(timeout))?.map_err(failed)?;
+        if !response.status().is_success() {
+            return tokio::time::timeout(timeout, read_body(response))
+                .await
+                .map_err(late(timeout))?
+                .map_err(failed);
+        }
+        loop {
+            let frame = match pause_max {
+                Some(limit) => tokio::time::timeout(limit, response.frame()).await.map_err(late(limit))?,
+                None => response.frame().await,
+            };
+            if !frame
+                .transpose()
+                .map_err(|error| failed(HttpError::Protocol(error)))?
+                .is_some_and(&mut *on_frame)
+            {
+                return Ok(Response { status: response.status(), body: Bytes::new() });
             }
         }
-        Ok(Response { status: response.status(), body: Bytes::new() })
     }
 
     async fn exchange(
@@ -302,7 +346,8 @@ impl Client {
         body: Option<(&'static str, Bytes)>,
     ) -> Result<(Connection, hyper::Response<Incoming>), HttpError> {
         let uri = format!("{}{path}", self.prefix);
-        let mut request = Request::builder().method(method).uri(uri).header(HOST, self.authority());
+        let mut request =
+            Request::builder().method(method).uri(uri).header(HOST, self.authority()).header(TE, "trailers");
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, token);
         }

@@ -118,9 +118,32 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         node: NodeId,
         request: &C,
     ) -> Result<C::Response, String> {
+        self.call_one(node, request, READ_TIMEOUT).await
+    }
+
+    /// Runs a call on one member, which may be this node.
+    pub(super) async fn call_one<C: MemberCall>(
+        &self,
+        node: NodeId,
+        request: &C,
+        time_limit: Duration,
+    ) -> Result<C::Response, String> {
+        decode_response(&self.call_one_json(node, C::NAME, &to_json(request).to_string(), time_limit).await?)
+    }
+
+    async fn call_one_json(
+        &self,
+        node: NodeId,
+        name: &str,
+        json: &str,
+        time_limit: Duration,
+    ) -> Result<String, String> {
+        if node == self.own {
+            let calls = self.node.borrow().member_calls();
+            return calls.run(name, json).await;
+        }
         let link = self.member_links().remove(&node).ok_or("the node is not a member")?;
-        let json = to_json(request).to_string();
-        decode_response(&self.call_member(node, &link, C::NAME, &json, READ_TIMEOUT).await?)
+        self.call_member(node, &link, name, json, time_limit).await
     }
 
     /// The other members to which this node has a link.

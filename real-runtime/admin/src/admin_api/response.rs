@@ -1,17 +1,18 @@
 //! Builds HTTP responses with the security headers that all routes share.
 
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body as HttpBody;
 use hyper::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::http::{self, HeaderValue, Response, StatusCode};
-use std::convert::Infallible;
+use std::io;
 use std::pin::Pin;
 
-/// A response body. It is not `Send`, because it stays on the node's thread.
-pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = Infallible>>>;
+/// A response body. It is not `Send`, because it stays on the node's thread. An error aborts the
+/// connection, so that the client cannot take the response for complete.
+pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = io::Error>>>;
 
 /// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`, and no
 /// markup from strings.
@@ -24,7 +25,7 @@ pub(super) fn text(status: StatusCode, line: &str) -> Response<Body> {
 }
 
 pub(super) fn respond(status: StatusCode, media_type: &'static str, content: Bytes) -> Response<Body> {
-    with_headers(status, media_type, Box::pin(Full::new(content)))
+    with_headers(status, media_type, Box::pin(Full::new(content).map_err(|never| match never {})))
 }
 
 pub(super) fn with_headers(status: StatusCode, media_type: &'static str, body: Body) -> Response<Body> {

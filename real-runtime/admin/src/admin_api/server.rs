@@ -4,14 +4,15 @@ use super::access::password_tags::PasswordTagSync;
 use super::access_control::{Peer, SharedGuard};
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
+use super::archive::Archive;
 use super::cluster::Cluster;
 use super::response::Body;
 use super::socket::{self, SocketFile};
 use super::state::Server;
 use super::trace_stream;
 use super::v1::{self, Router};
-use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use bytes::Bytes;
+use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
@@ -22,10 +23,12 @@ use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::simulation;
 use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
 use quorate_node::transport::{Listener, Stream};
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::io;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
@@ -40,8 +43,8 @@ const BUFFER_BYTES_MAX: usize = 128 << 10;
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time a connection is shut down gracefully, and the client has to reconnect.
 const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(60);
-/// Timeout for the response in progress at shutdown. Without it, a client that stops reading would
-/// hold its connection slot forever.
+/// The response in progress at shutdown must make progress in each such period. Otherwise a client that stops
+/// reading would hold its connection slot forever.
 const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(trace_stream::TRACE_DURATION_MAX.as_secs() + 60);
 /// The delay after `accept` fails with an operating system error.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -68,6 +71,8 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
         cluster,
         activity: AntiEntropy::default(),
         activity_file: activity_file.clone(),
+        archive: Archive::new(&config),
+        admission: net.admission().clone(),
         device_summary: None.into(),
         guard,
         keys,
@@ -76,6 +81,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     super::access::start(&server);
     let password_tags = PasswordTagSync::start(&server, secret);
     super::balancing::start(&server);
+    super::archive::start(&server);
     let replicating = server.clone();
     spawn_local(async move { replicating.activity.run(&replicating.cluster).await });
     let router = Rc::new(Router::new(server.clone()));
@@ -151,7 +157,9 @@ async fn serve_connection<S: Stream>(
     server: Rc<Server>,
     router: Rc<Router>,
 ) {
-    let service = service_fn(|request| respond(request, peer, &protection, &server, &router));
+    let has_progressed = Rc::new(Cell::new(true));
+    let service =
+        service_fn(|request| respond(request, peer, (&protection, &has_progressed), &server, &router));
     let mut connection = pin!(
         http1::Builder::new()
             .timer(TokioTimer::new())
@@ -164,7 +172,13 @@ async fn serve_connection<S: Stream>(
         Ok(result) => result,
         Err(_) => {
             connection.as_mut().graceful_shutdown();
-            timeout(LAST_RESPONSE_TIMEOUT, connection).await.unwrap_or(Ok(()))
+            loop {
+                has_progressed.set(false);
+                match timeout(LAST_RESPONSE_TIMEOUT, connection.as_mut()).await {
+                    Err(_) if has_progressed.get() => {}
+                    result => break result.unwrap_or(Ok(())),
+                }
+            }
         }
     };
     if let Err(error) = result {
@@ -180,7 +194,7 @@ async fn serve_connection<S: Stream>(
 async fn respond(
     request: Request<Incoming>,
     peer: Peer,
-    protection: &Protection,
+    (protection, has_progressed): (&Protection, &Rc<Cell<bool>>),
     server: &Rc<Server>,
     router: &Rc<Router>,
 ) -> Result<Response<Body>, Infallible> {
@@ -189,12 +203,38 @@ async fn respond(
         true => router.clone().dispatch(request, peer).await,
         false => server.route(&request, peer).await,
     };
-    // Keep the guard, which protects the connection from eviction, alive as long as the response body. The
-    // closure that owns the guard is attached with `map_err`, because `map_frame` would lose the content
-    // length.
-    let hold_guard = move |never| {
-        let _guard = &guard;
-        never
-    };
-    Ok(response.map(|body| -> Body { Box::pin(body.map_err(hold_guard)) }))
+    // An MQTT user has no role, but has logged in if the archive answers.
+    let guard =
+        guard.or_else(|| response.extensions().get::<v1::Authenticated>().map(|_| protection.guard()));
+    let has_progressed = has_progressed.clone();
+    Ok(response.map(|body| -> Body { Box::pin(ObservedBody { body, has_progressed, _guard: guard }) }))
+}
+
+/// A response body that records its progress, and keeps `G` alive.
+struct ObservedBody<G> {
+    body: Body,
+    has_progressed: Rc<Cell<bool>>,
+    _guard: G,
+}
+
+impl<G: Unpin> HttpBody for ObservedBody<G> {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let frame = ready!(self.body.as_mut().poll_frame(context));
+        self.has_progressed.set(true);
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
 }

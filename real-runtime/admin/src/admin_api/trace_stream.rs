@@ -14,7 +14,6 @@ use quorate_common::admin_types::node::TracePage;
 use quorate_common::admin_types::{Verbatim, to_json};
 use quorate_node::node::inspect::request::{ApiRequest, Query};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -47,7 +46,7 @@ pub(super) fn start(server: Rc<Server>, query: &Query) -> Result<Body, QueryErro
         TraceReader { server, filter, after: BTreeMap::new(), end: Instant::now() + TRACE_DURATION_MAX };
     let lines = stream::unfold(reader, |mut reader| async {
         let lines = reader.next().await?;
-        Some((Ok::<_, Infallible>(Frame::data(lines)), reader))
+        Some((Ok(Frame::data(lines)), reader))
     });
     Ok(Box::pin(StreamBody::new(lines)))
 }

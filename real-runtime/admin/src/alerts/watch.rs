@@ -104,7 +104,7 @@ pub fn watch<H: AlertHost>(
                 stuck_sessions: node.stuck_sessions(),
                 absent_recorders: node.absent_recorders(),
                 host: HostStats::sample_disk(&data),
-                failed_logins: refusals.in_last_minute(refused.sum(), now),
+                failed_logins: refusals.in_last_minute(refused.sum::<u64>() + node.refused_readers(), now),
                 quota_refusals: quota_refusals.in_last_minute(health.quota_refusals(), now),
                 view,
                 health,
@@ -118,6 +118,7 @@ pub fn watch<H: AlertHost>(
             conditions
                 .extend(host.conditions(own, &options).into_iter().chain(backups.poll(own)).chain(overflow));
             conditions.extend(bridge_certificates.poll(own, node.bridge_options(), &options));
+            conditions.extend_from_slice(&node.host_state().archive_conditions);
             open_alerts.drop_resolved(node.alert_routing(), &mut inherited);
             let priors = open_alerts.priors(node.alert_routing(), &input.health, &notifiers);
             node.alert_tracker().set_priors(priors);

@@ -1,5 +1,6 @@
 //! The admin API responses of a single node, before they are merged into cluster-wide responses.
 
+use super::v1::archive::CopyStatus;
 use super::{Verbatim, none_if_invalid};
 use broker_core::internal::activity::TraceEntry;
 use broker_core::view::health::Health;
@@ -60,6 +61,9 @@ pub struct Report {
     /// Why the node could not return after a restart, although it runs. Absent if it could.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart_obstacle: Option<String>,
+    /// The node's copy of the archive. Absent unless the node is a holder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<CopyStatus>,
 }
 
 /// A node's cumulative counters, such as the messages received and sent.

@@ -3,6 +3,7 @@
 use super::invalid_option::{InvalidOption, check_range, invalid};
 use super::listen_conflicts;
 use super::sections::alerts;
+use super::sections::archive;
 use super::sections::cluster;
 use super::sections::listener;
 use super::sections::monitoring;
@@ -36,6 +37,7 @@ pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
     listen_conflicts::check(config)?;
     check_client_ids(config)?;
     check_limits(config)?;
+    archive::check(&config.archive)?;
     check_range("latency_budget_ms", u64::from(config.latency_budget_ms), 0..=u64::from(BUDGET_MS_MAX))?;
     cluster::check(config)?;
     check_acl(config)?;

@@ -31,8 +31,8 @@ pub mod webhook_url;
 
 #[doc(hidden)]
 pub use acl::{
-    ANONYMOUS, InvalidFilter, explain_names, overridden_denial_warning, permissions, shadow_warning,
-    shadowed_rules,
+    ANONYMOUS, InvalidFilter, explain_names, overridden_denial_warning, permissions, reader_permissions,
+    shadow_warning, shadowed_rules,
 };
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
@@ -48,6 +48,8 @@ pub use invalid_option::InvalidOption;
 pub use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
+#[doc(hidden)]
+pub use sections::archive::ArchiveSection;
 pub use sections::auth::AuthOptions;
 #[doc(hidden)]
 pub use sections::backup::BackupSection;
@@ -219,6 +221,9 @@ section! {
         /// The monitoring of scheduled backups.
         #[serde(skip_serializing_if = "is_default")]
         pub backup: BackupSection = BackupSection::default(),
+        /// This node's copy of the archive.
+        #[serde(skip_serializing_if = "is_default")]
+        pub archive: ArchiveSection = ArchiveSection::default(),
         /// Services that receive alerts.
         #[serde(skip_serializing_if = "is_default")]
         pub webhooks: WebhookOptions = WebhookOptions::default(),

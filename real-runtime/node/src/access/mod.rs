@@ -3,6 +3,7 @@
 //!
 //! The core replicates the settings as an opaque map. `docs/reference/backup-format.md` lists the keys.
 
+pub mod archive;
 pub mod bans;
 pub mod definitions;
 pub mod limits;

@@ -3,7 +3,7 @@
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
 use super::users::{self, User, counted_name_list, name_list};
-use super::{Entry, FileAccess, bans, definitions, limits, revocations};
+use super::{Entry, FileAccess, archive, bans, definitions, limits, revocations};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
 use bytes::Bytes;
@@ -86,6 +86,10 @@ pub fn import(
     for (key, value) in entries {
         if key == rules::KEY {
             changed.extend(import_rules(files, settings, &RuleList::decode(&value), &mut notes));
+            continue;
+        }
+        if key == archive::KEY {
+            changed.extend(archive::restored(settings, &value));
             continue;
         }
         if let Some(name) = key.strip_prefix(users::PREFIX) {

@@ -5,8 +5,10 @@ use crate::transport::Stream;
 use broker_core::internal::admin::{self, Admin, AdminError, Command, Outcome, RequestId, Settings};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 /// Timeout for an admin command. It exceeds the lease of this node at a shard leader, because the command
@@ -29,6 +31,8 @@ pub(super) struct Commands {
     level_wakers: Vec<Waker>,
     /// The tasks that wait for a read barrier. Each turn wakes them.
     barrier_wakers: Vec<Waker>,
+    /// Notified whenever the settings have changed.
+    settings_changed: Rc<Notify>,
 }
 
 #[derive(Debug)]
@@ -54,6 +58,12 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn settings(&self) -> Settings {
         admin::of(&*self.broker).map(|admin| admin.settings().clone()).unwrap_or_default()
+    }
+
+    /// Notifies its waiters whenever this node's copy of the settings has changed.
+    #[doc(hidden)]
+    pub fn settings_changed(&self) -> Rc<Notify> {
+        self.commands.settings_changed.clone()
     }
 
     /// Closes a client's connection with 0x98 (administrative action). Its session remains.
@@ -173,6 +183,7 @@ impl<S: Stream> Node<S> {
         }
         if std::mem::replace(&mut self.commands.revision, revision) != revision {
             self.on_settings_changed();
+            self.commands.settings_changed.notify_waiters();
             self.commands.pending.values().for_each(|pending| pending.waker.wake_by_ref());
         }
     }

@@ -14,6 +14,7 @@ use bytestring::ByteString;
 use quorate_common::config::{AclRule, Authentication, Config, Listeners, LoginPolicy};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 /// Authenticates connecting clients and determines their permissions.
 #[derive(Debug)]
@@ -33,7 +34,9 @@ pub struct Authenticator {
     /// Number of logins that missed the password cache.
     cache_misses: u64,
     /// Clients waiting for a password check.
-    waiting: VecDeque<(ConnId, Credentials)>,
+    waiting: VecDeque<(Waiter, Credentials)>,
+    /// The number of HTTP requests with a wrong password or a ban.
+    pub(super) refused_readers: u64,
     /// SCRAM exchanges in progress.
     exchanges: BTreeMap<ConnId, Exchange>,
     /// Clients that have completed SCRAM and whose permissions the core will request next.
@@ -56,6 +59,14 @@ pub struct AuthLimits {
 enum Gate {
     Anonymous(Anonymous),
     Passwords(PasswordGate),
+}
+
+/// The recipient of the result of a password check.
+#[derive(Debug)]
+enum Waiter {
+    Client(ConnId),
+    /// An HTTP request, which learns whether the password is correct.
+    Reader(oneshot::Sender<bool>),
 }
 
 /// The result of the fast path of authentication.
@@ -103,6 +114,7 @@ impl Authenticator {
             running: 0,
             cache_misses: 0,
             waiting: VecDeque::new(),
+            refused_readers: 0,
             exchanges: BTreeMap::new(),
             scram_verified: BTreeMap::new(),
             users_without_client_id: BTreeMap::new(),
@@ -235,18 +247,23 @@ impl Authenticator {
                 certified_user,
             )));
         }
+        let is_queue_full = self.is_queue_full();
         match &mut self.gate {
             Gate::Anonymous(gate) => FastPath::Decided(gate.authenticate(credentials)),
             Gate::Passwords(gate) if !gate.is_slow(credentials) => {
                 FastPath::Decided(gate.authenticate(credentials))
             }
-            Gate::Passwords(_)
-                if self.running as usize + self.waiting.len() >= self.limits.waiting_max as usize =>
-            {
-                FastPath::QueueFull
-            }
+            Gate::Passwords(_) if is_queue_full => FastPath::QueueFull,
             Gate::Passwords(_) => FastPath::NeedsCheck,
         }
+    }
+
+    fn is_queue_full(&self) -> bool {
+        self.running as usize + self.waiting.len() >= self.limits.waiting_max as usize
+    }
+
+    pub(super) fn listeners(&self) -> &Listeners {
+        &self.listeners
     }
 
     /// Processes one step of a client's SCRAM exchange.
@@ -304,12 +321,12 @@ impl Authenticator {
 
     /// Dequeues the longest-waiting client that is still connected, if the concurrency limit allows
     /// another check.
-    fn next_check(&mut self) -> Option<(ConnId, Credentials, PasswordGate)> {
+    fn next_check(&mut self) -> Option<(Waiter, Credentials, PasswordGate)> {
         let Gate::Passwords(gate) = &self.gate else { return None };
         if self.running >= self.limits.at_once_max {
             return None;
         }
-        self.waiting.pop_front().map(|(conn, credentials)| (conn, credentials, gate.clone()))
+        self.waiting.pop_front().map(|(waiter, credentials)| (waiter, credentials, gate.clone()))
     }
 }
 
@@ -384,22 +401,48 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
         }
         FastPath::NeedsCheck => {
             node.authenticator.cache_misses += 1;
-            node.authenticator.waiting.push_back((conn, credentials));
+            node.authenticator.waiting.push_back((Waiter::Client(conn), credentials));
             drop(node);
             check_next(shared);
         }
     }
 }
 
+/// Checks the password of an HTTP request, with the cache and the queue of the MQTT clients. Returns `None` if
+/// that queue is full.
+pub(super) async fn verify_password<S: Stream>(
+    shared: &SharedNode<S>,
+    credentials: Credentials,
+) -> Option<bool> {
+    let (sender, result) = oneshot::channel();
+    {
+        let authenticator = &mut shared.borrow_mut().authenticator;
+        let Gate::Passwords(gate) = &mut authenticator.gate else { return Some(false) };
+        if !gate.is_slow(&credentials) {
+            return Some(matches!(gate.authenticate(&credentials), Decision::Allowed(_)));
+        }
+        if authenticator.is_queue_full() {
+            return None;
+        }
+        authenticator.waiting.push_back((Waiter::Reader(sender), credentials));
+    }
+    check_next(shared);
+    result.await.ok()
+}
+
 /// Starts the next password check if the concurrency limit allows. Each check calls this again when
 /// it ends.
 fn check_next<S: Stream>(shared: &SharedNode<S>) {
     let mut node = shared.borrow_mut();
-    let (conn, credentials, mut gate) = loop {
+    let (waiter, credentials, mut gate) = loop {
         let Some(check) = node.authenticator.next_check() else { return };
         // Skip clients that have disconnected. A waiting client is idle and may be parked, so look
         // it up with `Node::client`, which also finds parked sockets.
-        if node.client(check.0).is_some() {
+        let is_waiting = match &check.0 {
+            Waiter::Client(conn) => node.client(*conn).is_some(),
+            Waiter::Reader(sender) => !sender.is_closed(),
+        };
+        if is_waiting {
             break check;
         }
     };
@@ -421,15 +464,23 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
             node.authenticator.running -= 1;
             // Users, access rules and bans may have changed during the password check.
             let is_current = node.authenticator.hash_of(user.as_deref()) == checked_hash.as_deref();
-            let answer = match answer {
-                Decision::Allowed(_) if !is_current => Decision::BadUserNameOrPassword,
-                Decision::Allowed(_) => {
-                    decision(node.authenticator.permissions(conn, &client_id, user.as_deref(), None))
+            match waiter {
+                Waiter::Client(conn) => {
+                    let answer = match answer {
+                        Decision::Allowed(_) if !is_current => Decision::BadUserNameOrPassword,
+                        Decision::Allowed(_) => {
+                            decision(node.authenticator.permissions(conn, &client_id, user.as_deref(), None))
+                        }
+                        refused => refused,
+                    };
+                    if !node.refuse_if_banned(conn, &client_id, user.as_deref()) {
+                        node.authenticated(conn, answer);
+                    }
                 }
-                refused => refused,
-            };
-            if !node.refuse_if_banned(conn, &client_id, user.as_deref()) {
-                node.authenticated(conn, answer);
+                // The request may have ended meanwhile.
+                Waiter::Reader(sender) => {
+                    _ = sender.send(is_current && matches!(answer, Decision::Allowed(_)))
+                }
             }
         }
         check_next(&shared);

@@ -17,6 +17,8 @@
 pub mod accept_loop;
 mod admin_commands;
 mod admin_connection;
+#[doc(hidden)]
+pub mod archive_connection;
 mod auth;
 mod bridges;
 mod client;
@@ -33,6 +35,8 @@ mod parts;
 mod peers;
 mod read_budget;
 mod read_buffer;
+#[doc(hidden)]
+pub mod readers;
 mod revocation;
 pub mod run;
 #[doc(hidden)]
@@ -128,6 +132,8 @@ pub struct Node<S> {
     to_flush: Vec<Rc<ClientConnection<S>>>,
     peers: Peers<S>,
     bridges: bridges::BridgeSockets,
+    /// Set while the archive has its connection.
+    archive: Option<archive_connection::ArchiveInbox>,
     admin: AdminState,
     commands: admin_commands::Commands,
     offload_pool: Option<Box<dyn OffloadPool<S>>>,
@@ -170,6 +176,7 @@ impl<S: Stream> Node<S> {
             to_flush: Vec::new(),
             peers: Peers::default(),
             bridges: bridges::BridgeSockets::default(),
+            archive: None,
             admin: AdminState::default(),
             commands: admin_commands::Commands::default(),
             offload_pool: None,
@@ -398,6 +405,7 @@ impl<S: Stream> Node<S> {
             self.execute(now, output);
         }
         self.outputs = outputs;
+        self.collect_archive_deliveries();
         if self.exchange_segments() {
             self.schedule_turn();
         }
@@ -448,9 +456,8 @@ impl<S: Stream> Node<S> {
         match output {
             Output::SendClient { conn, bytes } => {
                 // Drop the bytes if the socket is gone; the core learns of the close separately.
-                if let Some(client) = self.client(conn)
-                    && client.push(bytes)
-                {
+                let Some(client) = self.client(conn) else { return self.send_to_archive(conn, Some(bytes)) };
+                if client.push(bytes) {
                     let client = client.clone();
                     self.to_flush.push(client);
                 }
@@ -460,6 +467,7 @@ impl<S: Stream> Node<S> {
                 if let Some(client) = self.clients.remove(&conn) {
                     client.close();
                 }
+                self.send_to_archive(conn, None);
                 self.authenticator.forget(conn);
                 self.audit.forget(conn);
             }

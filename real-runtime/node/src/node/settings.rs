@@ -61,7 +61,7 @@ pub(super) struct AccessState {
     applied: Option<Settings>,
     /// The users in the password file who are marked as removed in the replicated settings.
     hidden_users: BTreeSet<String>,
-    bans: BanIndex,
+    pub(super) bans: BanIndex,
     /// The `[protection]` section. `None` if the embedding program sets the core's limits itself.
     protection: Option<ProtectionOptions>,
     transport: Option<TransportHook>,

@@ -52,6 +52,9 @@ pub trait AlertHost {
     /// The disconnected clients with a recording subscription in a shard that this node leads.
     fn absent_recorders(&self) -> Vec<String>;
 
+    /// The number of failed logins for the archive's history.
+    fn refused_readers(&self) -> u64;
+
     /// The durations of the log's syncs, and its damaged files with their damage.
     fn storage_state(&self) -> (Latency, BTreeMap<String, String>);
     fn host_state(&mut self) -> &mut HostState;

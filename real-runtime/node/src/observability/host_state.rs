@@ -1,7 +1,9 @@
 //! The facts about a node's host that the core does not know, and their consequences for the node's health.
 
+use super::alert_tracker::Condition;
 use broker_core::MemoryPressure;
 use broker_core::view::health::Problem;
+use quorate_common::admin_types::v1::archive::CopyStatus;
 use std::net::SocketAddr;
 
 #[derive(Clone, Debug, Default)]
@@ -18,6 +20,10 @@ pub struct HostState {
     pub problems: Vec<Problem>,
     /// Why the node, which still runs, could not return after a restart.
     pub restart_obstacle: Option<String>,
+    /// The node's copy of the archive, if it is a holder.
+    pub archive: Option<CopyStatus>,
+    /// The archive's conditions for alerts.
+    pub archive_conditions: Vec<Condition>,
 }
 
 impl HostState {

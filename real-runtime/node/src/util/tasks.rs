@@ -22,6 +22,24 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     })
 }
 
+/// Like [`spawn_blocking`], on a new thread that yields the processor to the node's other threads.
+///
+/// # Errors
+/// If the thread cannot be started.
+pub fn spawn_background(name: &str, work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+    if simulation::is_active() {
+        drop(spawn_blocking(work));
+        return Ok(());
+    }
+    let lower_priority_and_work = || {
+        // Linux applies this to the calling thread. If a sandbox forbids it, the work merely competes.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::process::setpriority_process(None, 19);
+        work();
+    };
+    std::thread::Builder::new().name(name.to_owned()).spawn(lower_priority_and_work).map(drop)
+}
+
 #[cfg(not(madsim))]
 mod imp {
     pub(crate) use tokio::task::{spawn_blocking, unconstrained};

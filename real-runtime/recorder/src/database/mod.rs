@@ -7,9 +7,9 @@
 //! This module knows nothing of the MQTT connection: it stores [`Record`]s. `docs/reference/recorder.md`
 //! describes how it copes with files that are copied, moved or restored.
 
-mod archive;
 mod checkpoint;
 mod conflicts;
+mod copy;
 mod error;
 mod files;
 mod late_rows;
@@ -25,7 +25,7 @@ mod tests;
 mod topics;
 mod wal;
 
-pub use archive::{copy_database, rotate_database};
+pub use copy::{copy_database, rotate_database};
 pub use error::DatabaseError;
 pub use files::give_to_owner;
 pub(crate) use recovery::check_has_log;

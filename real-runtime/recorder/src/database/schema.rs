@@ -2,6 +2,7 @@
 //!
 //! `docs/reference/recorder.md` documents them for users.
 
+use crate::archive::schema as archive;
 use rusqlite::{Connection, ErrorCode};
 
 /// `PRAGMA application_id`: "QREC" in ASCII.
@@ -71,6 +72,8 @@ pub(crate) enum Content {
 pub(crate) enum SchemaError {
     #[error("this is not a database of `quorate recorder`; choose another file")]
     Foreign,
+    #[error("this is a copy of a cluster's archive, which the recorder cannot use; choose another file")]
+    Archive,
     #[error("the database has schema version {0}, but this program supports {VERSION}; upgrade Quorate")]
     Newer(i32),
     #[error(transparent)]
@@ -88,7 +91,10 @@ pub(crate) fn check(connection: &Connection) -> Result<Content, SchemaError> {
     match header {
         Ok((0, 0, 0)) => Ok(Content::Empty),
         Ok((APPLICATION_ID, VERSION, _)) => Ok(Content::Current),
-        Ok((APPLICATION_ID, version, _)) if version > VERSION => Err(SchemaError::Newer(version)),
+        Ok((archive::APPLICATION_ID, archive::VERSION, _)) => Err(SchemaError::Archive),
+        Ok((APPLICATION_ID | archive::APPLICATION_ID, version, _)) if version > VERSION => {
+            Err(SchemaError::Newer(version))
+        }
         Ok(_) => Err(SchemaError::Foreign),
         Err(error) if error.sqlite_error_code() == Some(ErrorCode::NotADatabase) => Err(SchemaError::Foreign),
         Err(error) => Err(error.into()),

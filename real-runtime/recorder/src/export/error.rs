@@ -26,6 +26,8 @@ pub(super) enum ExportError {
     /// The output file cannot be created.
     Create(io::Error),
     Write(io::Error),
+    /// The consumer of the messages has failed.
+    Consumer(Failure),
 }
 
 impl From<rusqlite::Error> for ExportError {
@@ -35,8 +37,20 @@ impl From<rusqlite::Error> for ExportError {
 }
 
 impl ExportError {
+    pub(super) fn into_import_failure(self, database: &Path) -> Failure {
+        if let ExportError::Consumer(failure) = self {
+            return failure;
+        }
+        Failure::run(self.into_failure(database, &"").to_string().replacen(
+            "cannot export",
+            "cannot import",
+            1,
+        ))
+    }
+
     pub(super) fn into_failure(self, database: &Path, output: &dyn Display) -> Failure {
         let problem = match self {
+            ExportError::Consumer(failure) => return failure,
             ExportError::Create(error) => {
                 return Failure::run(format!("cannot create {output}: {error}; choose another file"));
             }

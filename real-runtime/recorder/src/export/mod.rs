@@ -20,7 +20,9 @@ mod findings;
 mod lenient_json;
 mod numeric_text;
 mod payload;
+mod plot;
 mod reader;
+mod request;
 mod row;
 mod sample;
 mod scan;
@@ -33,11 +35,14 @@ mod time;
 mod warnings;
 
 pub use fields::Fields;
+pub use plot::plot;
+pub(crate) use reader::with_suffix;
+pub use request::Request;
 pub use sample::create_sample;
 pub use table::{Format, Layout};
-pub use time::{TimeRange, ambiguous_age_warning, parse_zone};
+pub use time::{TimeRange, ambiguous_age_warning, describe_utc, parse_zone, portable_zone};
 
-use broker_core::TopicFilter;
+use crate::archive::Row;
 use destination::Destination;
 use discovery::Discovery;
 use error::ExportError;
@@ -48,25 +53,8 @@ use reader::Reader;
 use row::RowBuilder;
 use scan::Selection;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use table::TableWriter;
-
-/// The messages to export, and their presentation.
-#[derive(Clone, Debug)]
-pub struct Request {
-    /// The recorder's database.
-    pub database: PathBuf,
-    /// A topic must match one of these filters. An empty list selects every topic.
-    pub filters: Vec<TopicFilter>,
-    /// A topic must match none of these filters.
-    pub exceptions: Vec<TopicFilter>,
-    /// The arrival times to export.
-    pub range: TimeRange,
-    /// The JSON fields that become columns.
-    pub fields: Fields,
-    /// The presentation of the rows.
-    pub layout: Layout,
-}
 
 /// Writes the export to the file `output`, or else to standard output. Returns warnings for the user.
 ///
@@ -77,12 +65,66 @@ pub fn run(request: &Request, output: Option<&Path>) -> Result<Vec<String>, Fail
     // An existing output file is replaced only after the database has proved readable.
     let result = Export::prepare(request).and_then(|mut export| {
         let (mut output, is_terminal) = destination.open().map_err(ExportError::Create)?;
-        export.write(&mut output, is_terminal)
+        let mut warnings = export.write(&mut output, is_terminal)?;
+        warnings.extend(warnings::staged(&export.reader)?);
+        Ok(warnings)
     });
     match result {
         Err(ExportError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Vec::new()),
         result => result.map_err(|error| error.into_failure(&request.database, &destination)),
     }
+}
+
+/// Exports the topics that are `is_visible` from an archive that this process is writing. Returns warnings.
+///
+/// # Errors
+/// If the file cannot be read, or the output cannot be written.
+pub fn run_in_node(
+    request: &Request,
+    is_visible: &dyn Fn(&str) -> bool,
+    output: &mut dyn Write,
+    is_terminal: bool,
+) -> Result<Vec<String>, Failure> {
+    let export =
+        Reader::open_own(&request.database).and_then(|it| Export::with_reader(request, it, is_visible));
+    let result = export.and_then(|mut export| export.write(output, is_terminal));
+    result.map_err(|error| error.into_failure(Path::new("the archive"), &"the client"))
+}
+
+/// Refuses an `output` that is a database, or part of one. `None` is standard output.
+///
+/// # Errors
+/// In that case.
+pub fn check_output(output: Option<&Path>) -> Result<(), Failure> {
+    Destination::check(output, Path::new("")).map(drop)
+}
+
+/// Whether the file at `path` is an archive, or else a recorder's database.
+pub(crate) fn is_archive(path: &Path) -> Result<bool, Failure> {
+    Reader::open(path).map(|reader| reader.is_archive).map_err(|error| error.into_import_failure(path))
+}
+
+/// Passes all messages of a recorder's database to `visit`, topic by topic and without their `id`. Returns warnings.
+pub(crate) fn scan_file(
+    path: &Path,
+    visit: &mut dyn FnMut(Row) -> Result<(), Failure>,
+) -> Result<Vec<String>, Failure> {
+    let mut scan = || {
+        let (reader, range) = (Reader::open(path)?, TimeRange { since_ms: i64::MIN, until_ms: i64::MAX });
+        let selection = Selection::find(&reader, &[], &[], range, &|_| true)?;
+        for (index, topic) in selection.topics.iter().enumerate() {
+            let topic = bytestring::ByteString::from(&*topic.name);
+            selection.scan_topics(&reader, index..index + 1, &mut |message| {
+                let scan::Message { arrived_ms, qos, retain, .. } = *message;
+                let (properties, payload) = (message.properties.clone(), message.payload.clone().into());
+                visit(Row { topic: topic.clone(), arrived_ms, id: 0, qos, retain, properties, payload })
+                    .map_err(ExportError::Consumer)
+            })?;
+        }
+        let gaps = warnings::gaps(&reader, range, &jiff::tz::TimeZone::UTC)?;
+        Ok(gaps.into_iter().chain(reader.missing_log()?).collect())
+    };
+    scan().map_err(|error: ExportError| error.into_import_failure(path))
 }
 
 /// An export whose topics and columns are known.
@@ -95,8 +137,16 @@ struct Export<'a> {
 
 impl<'a> Export<'a> {
     fn prepare(request: &'a Request) -> Result<Self, ExportError> {
-        let reader = Reader::open(&request.database)?;
-        let selection = Selection::find(&reader, &request.filters, &request.exceptions, request.range)?;
+        Self::with_reader(request, Reader::open(&request.database)?, &|_| true)
+    }
+
+    fn with_reader(
+        request: &'a Request,
+        reader: Reader,
+        is_visible: &dyn Fn(&str) -> bool,
+    ) -> Result<Self, ExportError> {
+        let selection =
+            Selection::find(&reader, &request.filters, &request.exceptions, request.range, is_visible)?;
         let topics = selection.topics.len();
         let (has_omitted_fields, columns) = match &request.fields {
             Fields::Named(names) => (false, FieldColumns::named(names)),

@@ -97,11 +97,11 @@ fn c_string_evidence(payload: &[u8]) -> i64 {
 }
 
 /// The text of `payload`, or `None` if it is binary.
-fn as_text(payload: &[u8]) -> Option<&str> {
+pub(super) fn as_text(payload: &[u8]) -> Option<&str> {
     std::str::from_utf8(payload).ok().filter(|text| !text.contains(is_control))
 }
 
-fn without_padding(mut bytes: &[u8]) -> &[u8] {
+pub(super) fn without_padding(mut bytes: &[u8]) -> &[u8] {
     while let [rest @ .., 0] = bytes {
         bytes = rest;
     }
@@ -109,7 +109,7 @@ fn without_padding(mut bytes: &[u8]) -> &[u8] {
 }
 
 /// Recovers JSON with trailing NUL bytes or Latin-1 characters. Only JSON with a key is evidence of text.
-fn repair_json(payload: &[u8]) -> Option<String> {
+pub(super) fn repair_json(payload: &[u8]) -> Option<String> {
     let bytes = without_padding(payload.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(payload));
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {

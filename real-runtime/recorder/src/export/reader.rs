@@ -9,7 +9,7 @@
 
 use super::error::ExportError;
 use crate::database::check_has_log;
-use crate::database::schema::{self, Content};
+use crate::database::schema::{self, Content, SchemaError};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
@@ -42,6 +42,7 @@ pub(super) struct Reader {
     path: PathBuf,
     inode: u64,
     access: RefCell<Access>,
+    pub(super) is_archive: bool,
 }
 
 struct Access {
@@ -58,15 +59,33 @@ impl Reader {
         if !metadata.is_file() {
             return Err(ExportError::Open(io::Error::other("it is not a regular file")));
         }
-        let reader = Reader { access: Access::connect(&path)?.into(), inode: metadata.ino(), path };
-        match reader.read(|connection| Ok(schema::check(connection)))?.map_err(ExportError::Database)? {
-            Content::Empty => Err(ExportError::Empty),
-            Content::Current => Ok(reader),
+        Reader { access: Access::connect(&path)?.into(), inode: metadata.ino(), path, is_archive: false }
+            .identify()
+    }
+
+    /// Opens a file that this process is writing. Only SQLite may open that, because closing any descriptor would
+    /// release the writer's locks.
+    pub(super) fn open_own(path: &Path) -> Result<Self, ExportError> {
+        let inode = fs::metadata(path).map_err(ExportError::Open)?.ino();
+        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let access = Access { connection: Connection::open_with_flags(path, flags)?, idle_state: None };
+        Reader { access: access.into(), inode, path: path.to_owned(), is_archive: false }.identify()
+    }
+
+    fn identify(self) -> Result<Self, ExportError> {
+        match self.read(|connection| Ok(schema::check(connection)))? {
+            Ok(Content::Empty) => Err(ExportError::Empty),
+            Ok(Content::Current) => Ok(self),
+            Err(SchemaError::Archive) => Ok(Reader { is_archive: true, ..self }),
+            Err(error) => Err(ExportError::Database(error)),
         }
     }
 
     /// The warning for a database whose log is still at its previous path.
     pub(super) fn missing_log(&self) -> Result<Option<String>, ExportError> {
+        if self.is_archive {
+            return Ok(None);
+        }
         let checked = self.read(|connection| Ok(check_has_log(connection, &self.path)))?;
         Ok(checked.err().map(|error| format!("the latest messages may be missing: {error}")))
     }
@@ -141,7 +160,7 @@ fn idle_state(path: &Path) -> io::Result<Option<IdleState>> {
 }
 
 /// The path of one of SQLite's files beside `database`.
-pub(super) fn with_suffix(database: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(database: &Path, suffix: &str) -> PathBuf {
     let mut path = database.as_os_str().to_owned();
     path.push(suffix);
     path.into()

@@ -74,6 +74,8 @@ pub(super) struct Selection {
     /// The exceptions that exclude no topic.
     pub(super) unused_exceptions: Vec<TopicFilter>,
     pub(super) range: TimeRange,
+    /// The end of the scan. In an archive, that is just after the newest message when the export started.
+    end_ms: i64,
     /// The last message that was indexed when the export started. Staged messages have higher numbers.
     last_id: i64,
 }
@@ -91,14 +93,24 @@ impl Selection {
         filters: &[TopicFilter],
         exceptions: &[TopicFilter],
         range: TimeRange,
+        is_visible: &dyn Fn(&str) -> bool,
     ) -> Result<Self, ExportError> {
-        let (last_id, mut staged, names) = reader.read(|connection| {
-            let last_id =
-                connection.query_row("SELECT coalesce(max(id), 0) FROM messages", [], |row| row.get(0))?;
+        let (last_id, mut staged, mut names) = reader.read(|connection| {
             let mut statement = connection.prepare("SELECT id, name FROM topics")?;
             let names = statement.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?;
-            Ok((last_id, staged_keys(connection, range)?, names.collect::<Result<Vec<(i64, String)>, _>>()?))
+            let names = names.collect::<Result<Vec<(i64, String)>, _>>()?;
+            if reader.is_archive {
+                return Ok((i64::MAX, BTreeMap::new(), names));
+            }
+            let last_id =
+                connection.query_row("SELECT coalesce(max(id), 0) FROM messages", [], |row| row.get(0))?;
+            Ok((last_id, staged_keys(connection, range)?, names))
         })?;
+        names.retain(|(_, name)| is_visible(name));
+        // Equal keys keep the order of their topics, whose IDs differ among the copies of an archive.
+        if reader.is_archive {
+            names.sort_by(|a, b| a.1.cmp(&b.1));
+        }
         let (mut unmatched, mut unused_exceptions) = (filters.to_vec(), exceptions.to_vec());
         let mut topics = Vec::new();
         for (id, name) in names {
@@ -117,7 +129,11 @@ impl Selection {
                 }
             }
         }
-        let selection = Selection { topics: Vec::new(), unmatched, unused_exceptions, range, last_id };
+        let newest_ms = if reader.is_archive { period(reader, &topics)?.map(|(_, last)| last) } else { None };
+        let end_ms =
+            newest_ms.map_or(range.until_ms, |newest_ms| range.until_ms.min(newest_ms.saturating_add(1)));
+        let selection =
+            Selection { topics: Vec::new(), unmatched, unused_exceptions, range, end_ms, last_id };
         let start = Key { arrived_ms: range.since_ms, id: i64::MIN };
         for chunk in topics.chunks_mut(ROWS_MAX) {
             let pages: Vec<_> = reader.read(|connection| {
@@ -157,7 +173,8 @@ impl Selection {
             if pending.is_empty() {
                 return Ok(outcome);
             }
-            let batch = reader.read(|connection| read_batch(connection, &self.topics, &pending))?;
+            let batch = reader
+                .read(|connection| read_batch(connection, &self.topics, &pending, !reader.is_archive))?;
             pending.drain(..batch.len());
             outcome.has_messages |= batch.iter().any(Option::is_some);
             outcome.has_deletions |= batch.iter().any(Option::is_none);
@@ -172,12 +189,32 @@ impl Selection {
         after: Key,
         count: usize,
     ) -> rusqlite::Result<VecDeque<Key>> {
-        let parameters = [topic_id, after.arrived_ms, after.id, self.range.until_ms, self.last_id];
+        let parameters = [topic_id, after.arrived_ms, after.id, self.end_ms, self.last_id];
         let mut statement = connection.prepare_cached(KEYS)?;
         let keys =
             statement.query_map(parameters, |row| Ok(Key { arrived_ms: row.get(0)?, id: row.get(1)? }))?;
         keys.take(count).collect()
     }
+}
+
+/// The first and the last arrival time of the indexed messages of `topics`.
+pub(super) fn period(reader: &Reader, topics: &[Topic]) -> Result<Option<(i64, i64)>, ExportError> {
+    let (mut first, mut last) = (i64::MAX, i64::MIN);
+    for topics in topics.chunks(ROWS_MAX) {
+        let periods: Vec<(Option<i64>, Option<i64>)> = reader.read(|connection| {
+            // SQLite answers `min` or `max` with one seek only if it is the query's only aggregate.
+            let mut statement = connection.prepare(
+                "SELECT (SELECT min(arrived_ms) FROM messages WHERE topic_id = ?1),
+                        (SELECT max(arrived_ms) FROM messages WHERE topic_id = ?1)",
+            )?;
+            topics.iter().map(|topic| statement.query_row([topic.id], |row| row.try_into())).collect()
+        })?;
+        for (min, max) in periods.into_iter().filter_map(|(min, max)| min.zip(max)) {
+            first = first.min(min);
+            last = last.max(max);
+        }
+    }
+    Ok((first <= last).then_some((first, last)))
 }
 
 /// The keys of the staged messages in `range`, by topic.
@@ -244,6 +281,7 @@ fn read_batch<'a>(
     connection: &Connection,
     topics: &'a [Topic],
     keys: &[(Key, usize)],
+    may_be_staged: bool,
 ) -> rusqlite::Result<Vec<Option<Message<'a>>>> {
     let mut statement = connection.prepare_cached(MESSAGE)?;
     let (mut batch, mut bytes) = (Vec::with_capacity(keys.len()), 0);
@@ -267,7 +305,9 @@ fn read_batch<'a>(
         };
         // A staged message keeps its `id` when the recorder moves it.
         batch.push(match statement.query_row(parameters, &mut read).optional()? {
-            None => connection.prepare_cached(STAGED_MESSAGE)?.query_row(parameters, read).optional()?,
+            None if may_be_staged => {
+                connection.prepare_cached(STAGED_MESSAGE)?.query_row(parameters, read).optional()?
+            }
             indexed => indexed,
         });
         if bytes >= BATCH_BYTES {

@@ -13,8 +13,10 @@ const DAYS_PER_MONTH: f64 = 365.25 / 12.0;
 /// A non-empty range of arrival times, which includes its start and excludes its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
-    pub(super) since_ms: i64,
-    pub(super) until_ms: i64,
+    /// The start, in Unix milliseconds. `i64::MIN` if there is none.
+    pub since_ms: i64,
+    /// The end. `i64::MAX` if there is none.
+    pub until_ms: i64,
 }
 
 impl TimeRange {
@@ -135,6 +137,25 @@ pub(super) fn parse_local(text: &str, zone: &TimeZone) -> Option<DateTime> {
 /// Formats a time as spreadsheets recognize it, without a `T` or a zone.
 pub(super) fn format_local(time: DateTime) -> String {
     format!("{} {:.3}", time.date(), time.time())
+}
+
+/// The name under which another host knows the zone `text`, which differs only for `local`.
+///
+/// # Errors
+/// If this host's zone has no name.
+pub fn portable_zone(text: &str) -> Result<String, Failure> {
+    let zone = parse_zone(text)?;
+    let name = if text == "local" { zone.iana_name() } else { Some(text) };
+    name.map(str::to_owned).ok_or_else(|| {
+        Failure::usage(
+            "this host's time zone has no name; write one such as Europe/Berlin, or an offset such as +01:00",
+        )
+    })
+}
+
+/// Formats a time in UTC for a message to the user.
+pub fn describe_utc(ms: i64) -> String {
+    describe(ms, &TimeZone::UTC)
 }
 
 /// Formats a time for a message to the user, even if it is outside the calendar.

@@ -3,8 +3,9 @@
 use super::error::ExportError;
 use super::fields::FieldColumns;
 use super::reader::Reader;
-use super::scan::{Outcome, ROWS_MAX, Selection};
+use super::scan::{Outcome, Selection, period};
 use super::time::{TimeRange, describe};
+use crate::archive;
 use jiff::tz::TimeZone;
 use quorate_common::escape::plain;
 use rusqlite::{Connection, OptionalExtension as _};
@@ -16,7 +17,7 @@ pub(super) fn collect(
     columns: &FieldColumns,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
-    let mut warnings = reader.read(|connection| gaps(connection, selection.range, zone))?;
+    let mut warnings = gaps(reader, selection.range, zone)?;
     warnings.extend(reader.missing_log()?);
     warnings.extend(selection.unmatched.iter().map(|filter| describe_unmatched(filter.as_str())));
     warnings.extend(selection.unused_exceptions.iter().map(|filter| {
@@ -27,8 +28,7 @@ pub(super) fn collect(
     }));
     if outcome.has_deletions {
         warnings.push(
-            "some messages were deleted before the export reached them, probably by the recorder's retention"
-                .to_owned(),
+            "some messages were deleted before the export reached them, probably by the retention".to_owned(),
         );
     }
     if outcome.has_messages {
@@ -41,14 +41,31 @@ pub(super) fn collect(
     Ok(warnings)
 }
 
+/// The warning for a node's own file, whose latest messages only the node can export.
+pub(super) fn staged(reader: &Reader) -> Result<Option<String>, ExportError> {
+    let has_staged =
+        reader.is_archive && reader.read(|it| it.prepare("SELECT 1 FROM staging")?.exists([]))?;
+    Ok(has_staged
+        .then(|| "the last minutes are missing; omit the file, to export through its node".to_owned()))
+}
+
 fn describe_unmatched(filter: &str) -> String {
     let hint = if filter.contains('.') { "; if it is the output file, put -o before it" } else { "" };
     format!("no recorded topic matches the filter {filter:?}{hint}")
 }
 
 /// Describes each of the recorder's gaps that overlaps `range`. A wrong clock can reverse a gap's times.
-fn gaps(connection: &Connection, range: TimeRange, zone: &TimeZone) -> rusqlite::Result<Vec<String>> {
-    if !connection.table_exists(None, "gaps")? {
+pub(super) fn gaps(reader: &Reader, range: TimeRange, zone: &TimeZone) -> Result<Vec<String>, ExportError> {
+    reader.read(|connection| read_gaps(connection, reader.is_archive, range, zone))
+}
+
+fn read_gaps(
+    connection: &Connection,
+    is_archive: bool,
+    range: TimeRange,
+    zone: &TimeZone,
+) -> rusqlite::Result<Vec<String>> {
+    if !is_archive && !connection.table_exists(None, "gaps")? {
         return Ok(vec!["the table `gaps` was dropped, so missing messages cannot be reported".to_owned()]);
     }
     let mut statement = connection.prepare(
@@ -58,7 +75,9 @@ fn gaps(connection: &Connection, range: TimeRange, zone: &TimeZone) -> rusqlite:
     let gaps = statement.query_map([range.since_ms, range.until_ms], |row| {
         let (from, to) = (describe(row.get(0)?, zone), describe(row.get(1)?, zone));
         let reason: String = row.get(2)?;
-        Ok(format!("{}, so messages from {from} to {to} may be missing ({})", cause(&reason), plain(&reason)))
+        let of_archive = serde_json::from_value(reason.as_str().into()).ok().filter(|_| is_archive);
+        let cause = of_archive.map_or_else(|| cause(&reason), archive::cause);
+        Ok(format!("{cause}, so messages from {from} to {to} may be missing ({})", plain(&reason)))
     })?;
     gaps.collect()
 }
@@ -75,31 +94,25 @@ fn cause(reason: &str) -> &'static str {
 }
 
 fn explain_empty(reader: &Reader, selection: &Selection, zone: &TimeZone) -> Result<String, ExportError> {
+    if let Some((first, last)) = period(reader, &selection.topics)? {
+        let (first, last) = (describe(first, zone), describe(last, zone));
+        return Ok(format!(
+            "no message arrived in the time range; these topics have messages from {first} to {last}"
+        ));
+    }
+    // An example could name a topic that the user may not read.
+    if reader.is_archive {
+        return Ok(
+            "the archive has no selected topic that you may read; `quorate archive` lists its filters"
+                .to_owned(),
+        );
+    }
     let latest_topic = "SELECT name FROM topics WHERE id = (SELECT topic_id FROM messages ORDER BY id DESC)";
     let latest = |connection: &Connection| {
         connection.query_row(latest_topic, [], |row| row.get::<_, String>(0)).optional()
     };
-    let Some(example) = reader.read(latest)? else {
-        return Ok("the database has no messages".to_owned());
-    };
-    let (mut first, mut last) = (i64::MAX, i64::MIN);
-    for topics in selection.topics.chunks(ROWS_MAX) {
-        let periods: Vec<(Option<i64>, Option<i64>)> = reader.read(|connection| {
-            // SQLite answers `min` or `max` with one seek only if it is the query's only aggregate.
-            let mut statement = connection.prepare(
-                "SELECT (SELECT min(arrived_ms) FROM messages WHERE topic_id = ?1),
-                        (SELECT max(arrived_ms) FROM messages WHERE topic_id = ?1)",
-            )?;
-            topics.iter().map(|topic| statement.query_row([topic.id], |row| row.try_into())).collect()
-        })?;
-        for (min, max) in periods.into_iter().filter_map(|(min, max)| min.zip(max)) {
-            first = first.min(min);
-            last = last.max(max);
-        }
-    }
-    if first > last {
-        return Ok(format!("no message has a selected topic; the latest one has the topic {example:?}"));
-    }
-    let (first, last) = (describe(first, zone), describe(last, zone));
-    Ok(format!("no message arrived in the time range; these topics have messages from {first} to {last}"))
+    Ok(match reader.read(latest)? {
+        Some(example) => format!("no message has a selected topic; the latest one has the topic {example:?}"),
+        None => "the database has no messages".to_owned(),
+    })
 }

@@ -49,6 +49,7 @@ const LOCAL: &[&str] = &[
     "routing",
     "balancing",
     "backup",
+    "archive",
     "recovery",
     "protection.memory_max_mib",
     // A new member receives these options in the invitation token and in dedicated fields of

@@ -357,7 +357,7 @@ async fn serve(
         }
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));
         node.borrow_mut().set_member_addresses(cluster.member_addresses());
-        spawn_local(announce_ready(node.clone(), password_tags));
+        spawn_local(announce_ready(node.clone(), password_tags, config.clone()));
     }
     lines.extend(dashboard_lines);
     if !simulation::is_active() {
@@ -434,11 +434,12 @@ fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Resu
 /// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
 /// linked with every other member. A pending raise of the feature level completes first, and the
 /// replicas catch up.
-async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_api::PasswordTagSync>) {
+async fn announce_ready(node: ProductionNode, password_tags: Rc<admin_api::PasswordTagSync>, config: Config) {
     Node::leaders_known(&node).await;
     Node::await_level_raise(&node).await;
     Node::await_bridge_subscriptions(&node).await;
     await_catch_up(&node).await;
+    admin_api::await_initial_filters(&node, &config).await;
     // Copy the password caches before reporting ready: a rolling restart then stops the next member, whose
     // devices reconnect here.
     password_tags.catch_up().await;

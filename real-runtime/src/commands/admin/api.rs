@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use hyper::{Method, StatusCode};
 use quorate_admin::admin_api::client::{Client, ClientError, Connection, Response};
-use quorate_admin::admin_api::failover::CHOICE_TIMEOUT;
+use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, Nodes};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::{ErrorBody, List, Role};
 use quorate_common::error::Failure;
@@ -56,8 +56,18 @@ impl Api {
     /// Creates a client for a node that the `options` select. All requests go to that node, so
     /// that a backup never mixes the data of two federated nodes.
     pub(crate) fn connect(options: &ConnectionOptions) -> Result<Self, Failure> {
-        let (nodes, runtime) = (node_selector::find(options, Role::Admin)?, runtime::current_thread()?);
-        let probing = runtime::current_thread()?;
+        Self::choose(&node_selector::find(options, Role::Admin)?)
+    }
+
+    /// Like [`Self::connect`], as an MQTT user, whom only the archive's routes accept.
+    #[cfg(not(madsim))]
+    pub(crate) fn log_in(options: &ConnectionOptions, user: &str, password: &str) -> Result<Self, Failure> {
+        let api = Self::choose(&node_selector::find(&options.without_token()?, Role::Monitor)?)?;
+        Ok(Api { client: api.client.with_login(user, password), ..api })
+    }
+
+    fn choose(nodes: &Nodes) -> Result<Self, Failure> {
+        let (runtime, probing) = (runtime::current_thread()?, runtime::current_thread()?);
         let chosen = probing.block_on(nodes.choose(CHOICE_TIMEOUT));
         // Do not wait for the DNS lookups of the other nodes.
         probing.shutdown_background();
@@ -152,6 +162,20 @@ impl Api {
             outcome == Ok(true)
         }));
         self.success_body(response.map_err(|error| no_response(&error))?).and(outcome).map(drop)
+    }
+
+    /// Passes the frames of the download at `path` to `on_frame`, until it returns false. Only an error response is
+    /// returned with its body.
+    #[cfg(not(madsim))]
+    pub(crate) fn download(
+        &self,
+        path: &str,
+        timeout: Duration,
+        on_frame: &mut dyn FnMut(hyper::body::Frame<Bytes>) -> bool,
+    ) -> Result<Response, Failure> {
+        let path = format!("/api/v1{path}");
+        let request = self.client.stream(&path, (timeout, Some(timeout)), on_frame);
+        self.runtime.block_on(request).map_err(|error| no_response(&error))
     }
 
     /// The body of a successful response, or else the node's error.

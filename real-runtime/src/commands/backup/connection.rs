@@ -2,6 +2,7 @@
 
 use super::progress::ProgressLine;
 use crate::commands::admin::api::Api;
+use crate::commands::runtime;
 use broker_core::internal::admin::AdminError;
 use broker_core::internal::backup::{
     BackupRequest, BackupResponse, CallError, Cluster, Progress, SettingsEntries,
@@ -10,6 +11,7 @@ use broker_core::time::WallTime;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_common::error::Failure;
 use quorate_node::util::clock;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,13 +24,13 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Implements the core's [`Cluster`] trait for backups with blocking HTTP requests to one node.
 pub(super) struct Connection {
-    api: Api,
+    pub(super) api: Api,
     /// The warnings that the restored cluster returned about the imported users and rules.
     pub(super) notes: Vec<String>,
     pub(super) retry_timeout: Duration,
     has_responded: bool,
     failing_since: Instant,
-    progress: ProgressLine,
+    pub(super) progress: ProgressLine,
 }
 
 impl Connection {
@@ -40,6 +42,19 @@ impl Connection {
             has_responded: false,
             failing_since: Instant::now(),
             progress: ProgressLine::new(),
+        }
+    }
+
+    /// Posts to an idempotent route until it succeeds, or until a failure has lasted too long.
+    pub(super) fn post(&mut self, path: &str, body: Option<&[u8]>) -> Result<Bytes, Failure> {
+        let mut failures = 0;
+        loop {
+            failures += 1;
+            match self.send(Method::POST, path, body.map(<[u8]>::to_vec)) {
+                Err(error @ CallError::Connection(_))
+                    if runtime::complete(self.back_off(&error, failures)) => {}
+                result => return result.map_err(|error| Failure::run(error.to_string())),
+            }
         }
     }
 
@@ -57,7 +72,7 @@ impl Connection {
     }
 }
 
-fn undecodable() -> CallError {
+pub(super) fn undecodable() -> CallError {
     CallError::Fatal("cannot decode the response; use the `quorate` binary of the node's version".to_owned())
 }
 

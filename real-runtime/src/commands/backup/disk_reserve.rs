@@ -10,6 +10,19 @@ use std::path::Path;
 /// node limits its queues. A small disk keeps a quarter of its size instead.
 const RESERVE_BYTES: u64 = 1 << 30;
 
+/// The bytes by which a file in `dir` may grow. `data` is the data directory of the node, if that runs on this host.
+pub(super) fn spare_bytes(dir: &Path, data: Option<&Path>) -> u64 {
+    let is_shared = |data: &&Path| {
+        File::open(dir).and_then(|dir| Ok(shares_space(&dir, &dir.metadata()?, data))).unwrap_or(true)
+    };
+    match data.filter(is_shared).map(HostStats::sample_disk) {
+        Some(HostStats { disk_free_bytes: Some(free), disk_total_bytes: Some(total @ 1..), .. }) => {
+            free.saturating_sub(RESERVE_BYTES.min(total / 4))
+        }
+        _ => u64::MAX,
+    }
+}
+
 /// A backup file that refuses to grow into the reserve, if it shares its free space with the node's data.
 ///
 /// The node's next snapshot can be as large as the backup, so the reserve grows with the file.

@@ -1,6 +1,8 @@
 //! `quorate backup`: takes a backup from a running cluster or from data directories, or verifies one.
 
 mod access_files;
+mod archive_copy;
+pub(super) mod archive_import;
 mod connection;
 mod disk_reserve;
 mod partial_file;
@@ -23,8 +25,8 @@ use disk_reserve::ReservingFile;
 use progress::ProgressLine;
 use quorate_common::error::Failure;
 use quorate_common::sliced_writer::SlicedWriter;
-use quorate_common::{mosquitto_conf, text_file};
-use quorate_node::access::{FileAccess, transfer};
+use quorate_common::{backup_directory, mosquitto_conf, text_file};
+use quorate_node::access::{FileAccess, archive, transfer};
 use quorate_node::storage::file_disk::{FileDisk, sync_ancestors};
 use quorate_node::util::clock;
 use rustix::fs::{OFlags, fcntl_getfl, fstat, stat};
@@ -57,6 +59,9 @@ pub(crate) struct Options {
         conflicts_with_all = ["data", "verify"]
     )]
     keep: Option<u16>,
+    /// Also update, or verify, a copy of the archive in the same directory; all backups there share it
+    #[arg(long, conflicts_with = "data")]
+    archive: bool,
     /// Salvage this stopped node's data directory, without changing it; can be repeated
     #[arg(long, value_name = "DIR", conflicts_with_all = ["url", "connection", "verify"])]
     data: Vec<PathBuf>,
@@ -74,8 +79,18 @@ pub(crate) struct Options {
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let mut path = options.file.clone();
     let (keep, mut notes) = (options.keep.as_ref(), Vec::new());
+    if options.archive && is_standard_stream(&path) {
+        return Err(Failure::usage(
+            "--archive needs a file or a directory, because the archive is a second file",
+        ));
+    }
     let summary = if options.verify {
         let summary = verify(&path)?;
+        if let Some(policy) = archive::policy_in(&summary.settings).filter(|_| options.archive) {
+            let copy = archive_copy::path_beside(&path, &policy);
+            archive_copy::verify(&copy)?;
+            notes.push(format!("{} has the archive, and is intact.", copy.display()));
+        }
         if let Some(dir) = options.extract.as_ref() {
             access_files::extract(&summary.settings, dir)?;
         }
@@ -84,10 +99,19 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         let dir = path;
         path = rotation::next_path(&dir, clock::wall()).map_err(|error| failure(&dir, &error.into()))?;
         let rotated = take(options, &path).and_then(|summary| {
+            let copied = copy_archive(options, &path, &summary);
             if let Some(keep) = keep {
                 // Older backups are deleted only once the new backup is durable and readable.
                 verify(&path)?;
                 notes = rotation::prune(&dir, &path, *keep)?;
+            }
+            notes.extend(copied?);
+            if let Some(policy) =
+                archive::policy_in(&summary.settings).filter(|_| options.archive && keep.is_some())
+            {
+                let backups = backup_directory::list(&dir).map_err(|error| failure(&dir, &error.into()))?;
+                let copy = archive_copy::path_beside(&path, &policy);
+                archive_copy::prune(&copy, &policy, backups.first().unwrap_or(&path))?;
             }
             Ok(summary)
         });
@@ -96,7 +120,9 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     } else if keep.is_some() {
         return Err(Failure::usage("--keep needs a directory; end the path with a slash, as in backups/"));
     } else {
-        take(options, &path)?
+        let summary = take(options, &path)?;
+        notes = copy_archive(options, &path, &summary)?;
+        summary
     };
     let verb = if options.verify { "verified" } else { "wrote" };
     let lacks_files = !options.data.is_empty() && options.connection.config.is_none();
@@ -110,6 +136,37 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         });
     }
     print_line(&report)
+}
+
+/// Updates the copy of the archive beside the new backup at `path`, if that is requested. Returns notes.
+fn copy_archive(options: &Options, path: &Path, summary: &Summary) -> Result<Vec<String>, Failure> {
+    let Some(policy) = archive::policy_in(&summary.settings) else {
+        return Ok(Vec::from_iter(options.archive.then(|| "The cluster has no archive.".to_owned())));
+    };
+    let copy = archive_copy::path_beside(path, &policy);
+    if !options.archive {
+        let remedy = match options.data.is_empty() {
+            true => "--archive copies them".to_owned(),
+            false => {
+                format!("copy a node's archive/{} beside it", copy.file_name().unwrap_or_default().display())
+            }
+        };
+        return Ok(vec![format!("The backup lacks the readings of the archive; {remedy}.")]);
+    }
+    let copied = connect(options).and_then(|(mut connection, data)| {
+        archive_copy::update(&mut connection, &copy, &policy, data.as_deref())
+    });
+    copied.map_err(|error| Failure::run(format!("wrote {}, but not the archive: {error}", path.display())))
+}
+
+/// Connects to the cluster. Also returns the data directory of the node, if that runs on this host.
+fn connect(options: &Options) -> Result<(Connection, Option<PathBuf>), Failure> {
+    let api = Api::connect(&options.connection)?;
+    let (data, mut connection) = (api.local_data_dir().map(Path::to_owned), Connection::new(api));
+    if options.keep.is_some() {
+        connection.retry_timeout = SCHEDULED_RETRY_TIMEOUT;
+    }
+    Ok((connection, data))
 }
 
 fn is_standard_stream(path: &Path) -> bool {
@@ -129,11 +186,7 @@ fn take(options: &Options, path: &Path) -> Result<Summary, Failure> {
         let files = access_files::read(options.connection.config.as_deref())?;
         return salvage(&options.data, path, id, &files);
     }
-    let api = Api::connect(&options.connection)?;
-    let (data, mut connection) = (api.local_data_dir().map(Path::to_owned), Connection::new(api));
-    if options.keep.is_some() {
-        connection.retry_timeout = SCHEDULED_RETRY_TIMEOUT;
-    }
+    let (mut connection, data) = connect(options)?;
     write_to(path, data.as_deref(), |out| {
         runtime::complete(backup::take(&mut connection, out, id, "a running node or cluster".to_owned()))
     })

@@ -1,13 +1,14 @@
 //! `quorate restore`: loads a backup into a running, empty node or cluster.
 
 use super::connection::Connection;
-use super::{failure, open, report};
+use super::{archive_copy, archive_import, failure, is_standard_stream, open, report};
 use crate::commands::admin::api::AdminOptions;
 use crate::commands::output::print_line;
 use crate::commands::runtime;
 use broker_core::internal::backup::{self, BackupError, Restored};
 use clap::Args;
 use quorate_common::error::Failure;
+use quorate_node::access::archive;
 use std::env;
 use std::fs::File;
 use std::io::{self, BufReader, Seek as _};
@@ -36,6 +37,24 @@ pub(crate) fn execute(Options { admin, file: path }: &Options) -> Result<(), Fai
     let mut notes = std::mem::take(&mut connection.notes);
     if shards != summary.header.shards && summary.counts.in_flight > 0 {
         notes.push("The number of shards has changed, so messages in flight can be delivered twice, even with QoS 2.".to_owned());
+    }
+    if let Some(policy) = archive::policy_in(&summary.settings) {
+        let copy = archive_copy::path_beside(path, &policy);
+        let import = format!("quorate archive import {}", copy.display());
+        if !is_standard_stream(path) && copy.exists() {
+            let report = archive_import::run(connection.api, &copy).map_err(|error| {
+                Failure::run(format!(
+                    "restored {}, but not the archive: {error}. Run `{import}`",
+                    path.display()
+                ))
+            })?;
+            notes.push(format!("From {}: {}.", copy.display(), report.describe()));
+            notes.extend(report.warnings);
+        } else {
+            notes.push(format!(
+                "The archive's readings were not restored. If you have its file, run `{import}`."
+            ));
+        }
     }
     let verb = if is_resumed { "finished restoring" } else { "restored" };
     print_line(&report::render(admin.format, &format!("{verb} {}", path.display()), &summary, notes))

@@ -41,6 +41,8 @@ const SHUTDOWN_TIMEOUT_MS: i64 = 3_000;
 /// Maximum number of client connections per node. It fits within the default limit on open files,
 /// so the host needs no tuning.
 const CONNECTIONS_MAX: i64 = 900;
+/// The disk budget of each node's copy of the archive.
+const ARCHIVE_MIB: i64 = 256;
 /// How long to wait for the nodes of the previous run to exit.
 const PREVIOUS_RUN_TIMEOUT: Duration = Duration::from_secs(10);
 const SECRET: &str = "secret";
@@ -71,6 +73,10 @@ pub(super) struct Prepared {
 /// Whether the architecture replicates shards.
 pub(super) fn is_replicated(args: &DevArgs) -> bool {
     args.architecture.is_replicated()
+}
+
+fn is_federated(args: &DevArgs) -> bool {
+    args.architecture.federation(Forward::default(), PartitionPolicy::default()).is_some()
 }
 
 /// Validates `args` and `--replicas`, locks the cluster directory, and writes the node
@@ -108,8 +114,10 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
     let founders = founders(args, &folder)?;
     // All founding members must be configured with the same replica count, so an existing cluster
     // keeps the count from the previous configuration of node 1.
-    let replicas =
-        read_config(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
+    let previous = read_config(&folder, 1)?;
+    // A folder from before the archive must not begin to keep readings unasked.
+    let archives = previous.as_ref().is_none_or(|config| !config.archive.initial_filters.is_empty());
+    let replicas = previous.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
     check_joined(args, &folder, found.iter().filter(|node| !founders.contains(node)))?;
     check_ports(args)?;
     let mut private = DirBuilder::new();
@@ -123,7 +131,7 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
         let node_dir = folder.join(format!("{NODE_PREFIX}{number}"));
         private.create(&node_dir).map_err(io_failure)?;
         let config = node_dir.join(CONFIG_FILE);
-        let text = configuration(args, &folder, number, &founders, replicas).map_err(io_failure)?;
+        let text = configuration(args, &folder, number, &founders, replicas, archives).map_err(io_failure)?;
         fs::write(&config, text).map_err(io_failure)?;
         let joins_at = (!founders.contains(&number)).then(|| peer_address(args, number));
         let is_standalone = args.architecture == ArchitectureOption::Centralized;
@@ -148,7 +156,7 @@ pub(super) fn read_config(folder: &Path, number: u16) -> Result<Option<Config>, 
 
 /// The founding members of the existing cluster, or all nodes if the cluster is new.
 fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
-    if args.architecture.federation(Forward::default(), PartitionPolicy::default()).is_some() {
+    if is_federated(args) {
         // The federated architectures cannot add members later, so every node is a founding member.
         return Ok((1..=args.nodes).collect_btree());
     }
@@ -249,6 +257,7 @@ fn configuration(
     number: u16,
     founders: &BTreeSet<u16>,
     replicas: u8,
+    archives: bool,
 ) -> io::Result<String> {
     let path = |path: PathBuf| {
         let text = path.to_str().ok_or_else(|| io::Error::other("the path is not valid UTF-8"))?;
@@ -287,6 +296,13 @@ fn configuration(
         let listen = Value::from(vec![address.to_string()]);
         config
             .insert("monitoring".to_owned(), Value::from(Table::from_iter([("listen".to_owned(), listen)])));
+    }
+    if archives && !is_federated(args) {
+        let archive = Table::from_iter([
+            ("initial_filters".to_owned(), Value::from(vec!["#"])),
+            ("size_max_mib".to_owned(), Value::from(ARCHIVE_MIB)),
+        ]);
+        config.insert("archive".to_owned(), Value::from(archive));
     }
     if args.architecture != ArchitectureOption::Centralized {
         config.insert("cluster".to_owned(), Value::from(cluster));

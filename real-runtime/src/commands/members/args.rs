@@ -1,5 +1,6 @@
 //! The command line of `quorate members`.
 
+use super::last_copy::LastCopy;
 use super::safe_to_stop;
 use crate::commands::admin::api::AdminOptions;
 use crate::commands::admin::confirm::Confirmation;
@@ -45,6 +46,13 @@ impl Options {
     /// Whether the command needs the HTTP API, which [`MembersArgs`] cannot select.
     pub(crate) fn needs_http(&self) -> bool {
         matches!(self.action, Some(Action::SafeToStop(_))) || has_http_options(&self.admin.connection)
+    }
+
+    pub(super) fn last_copy(&self) -> LastCopy {
+        match self.action {
+            Some(Action::Leave { last_copy, .. } | Action::Replace { last_copy, .. }) => last_copy,
+            _ => LastCopy::default(),
+        }
     }
 
     /// The `--yes` switch, if the change can destroy data.
@@ -95,6 +103,8 @@ pub(super) enum Action {
         node: NodeId,
         #[command(flatten)]
         confirmation: Confirmation,
+        #[command(flatten)]
+        last_copy: LastCopy,
     },
     /// Replace a member with a new node, for example after a disk failure
     Replace {
@@ -107,6 +117,8 @@ pub(super) enum Action {
         /// The node's address for other members, ADDRESS:PORT or NAME:PORT
         #[arg(id = "ADDR")]
         address: Address,
+        #[command(flatten)]
+        last_copy: LastCopy,
     },
     /// Change a member's address; the member keeps its ID and data
     Address {
@@ -141,7 +153,7 @@ impl Action {
             Action::SafeToStop(_) => return None,
             Action::Serve { node } => Change::Serve(*node),
             Action::Leave { node, .. } => Change::Leave(*node),
-            Action::Replace { old, new, address } => {
+            Action::Replace { old, new, address, .. } => {
                 Change::Replace { old: *old, new: *new, address: address.to_string() }
             }
             Action::Address { node, address } => {

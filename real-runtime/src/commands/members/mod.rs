@@ -3,6 +3,7 @@
 
 mod args;
 mod health;
+pub(super) mod last_copy;
 pub(super) mod rejoined;
 mod safe_to_stop;
 mod table;
@@ -131,6 +132,7 @@ async fn operate<N: Net + Clone + 'static>(
         let change = &rejoined::resolve(change.clone(), &before)?;
         check_address_is_free(change, &before, &client.configured(&before))?;
         check_new_address(change, &before, &client.configured(&before))?;
+        options.map(Options::last_copy).unwrap_or_default().check(&client, &before, change).await?;
         if let Some((confirmation, action)) =
             options.and_then(Options::confirmation).zip(destruction(change, &before))
         {

@@ -86,7 +86,25 @@ fn observe(admin: &AdminOptions, node: u32) -> Result<Option<String>, Failure> {
             "node {node} is not a member; `quorate members` lists the members"
         )));
     }
-    Ok(member_obstacle(&cluster, node).or_else(|| replication_obstacle(&cluster, node)))
+    Ok(obstacle(&cluster, node))
+}
+
+fn obstacle(cluster: &Cluster, node: u32) -> Option<String> {
+    let obstacle = member_obstacle(cluster, node).or_else(|| replication_obstacle(cluster, node));
+    obstacle.or_else(|| archive_obstacle(cluster, node))
+}
+
+/// Names `node` if it has the only complete copy of the archive.
+fn archive_obstacle(cluster: &Cluster, node: u32) -> Option<String> {
+    let is_complete = |member: &&Node| {
+        member
+            .report
+            .as_ref()
+            .and_then(|report| report.archive.as_ref())
+            .is_some_and(|copy| copy.problem.is_none())
+    };
+    let is_last = cluster.nodes.iter().filter(is_complete).map(|member| member.node).eq([node]);
+    is_last.then(|| format!("node {node} has the only complete copy of the archive; see `quorate archive`"))
 }
 
 /// A fault of a member other than `node`, or the reason why `node` could not start again. A member that is
@@ -168,7 +186,6 @@ fn has_replica(shard: &Shard, node: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{member_obstacle, replication_obstacle};
     use serde_json::{Value, json};
 
     /// The obstacle to stopping node 1, after one change to a healthy cluster. Node 4 is drained and down.
@@ -185,7 +202,7 @@ mod tests {
         });
         *cluster.pointer_mut(pointer).expect(pointer) = value;
         let cluster = serde_json::from_value(cluster).expect("a valid status");
-        member_obstacle(&cluster, 1).or_else(|| replication_obstacle(&cluster, 1))
+        super::obstacle(&cluster, 1)
     }
 
     #[test]
@@ -201,6 +218,7 @@ mod tests {
     fn every_other_fault_is_named() {
         for (pointer, value, expected) in [
             ("/nodes/0/report", json!({ "restart_obstacle": "rot" }), "node 1 would not return"),
+            ("/nodes/0/report", json!({ "archive": {} }), "node 1 has the only complete copy"),
             ("/nodes/1/report", Value::Null, "node 2 cannot be reached"),
             (
                 "/nodes/1/report",

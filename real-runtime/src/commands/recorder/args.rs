@@ -110,7 +110,7 @@ impl Options {
 }
 
 /// Parses a retention into seconds. A misread unit would delete readings, so the unit must be unambiguous.
-fn parse_keep(text: &str) -> Result<u32, &'static str> {
+pub(in crate::commands) fn parse_keep(text: &str) -> Result<u32, &'static str> {
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m")) {
         return Err("`m` could mean minutes or months; write 6min for six minutes, or 183d for six months");
     }

@@ -1,7 +1,7 @@
 //! The `recorder` subcommand, which stores messages in an SQLite database.
 
 mod advice;
-mod args;
+pub(super) mod args;
 mod listeners;
 mod login;
 mod report;

@@ -3,7 +3,9 @@
 use super::error::ApiError;
 use crate::admin_api::response::{Body, respond, with_headers};
 use bytes::Bytes;
+use hyper::header::{HeaderValue, TRAILER};
 use hyper::{Response, StatusCode};
+use quorate_common::admin_types::v1::archive::WARNINGS_TRAILER;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -19,6 +21,9 @@ pub(super) struct Json<T>(pub(super) T);
 
 /// A streamed response body with one JSON object on each line.
 pub(super) struct JsonLines(pub(super) Body);
+
+/// A streamed file, with its media type.
+pub(super) struct Download(pub(super) &'static str, pub(super) Body);
 
 /// A type that a handler accepts as the request body.
 pub(super) trait RequestBody: Sized + 'static {
@@ -102,5 +107,17 @@ impl ResponseBody for JsonLines {
 
     fn content(_: &mut SchemaGenerator) -> Value {
         json!({ JSON_LINES: {} })
+    }
+}
+
+impl ResponseBody for Download {
+    fn encode(self) -> Response<Body> {
+        let mut response = with_headers(StatusCode::OK, self.0, self.1);
+        response.headers_mut().insert(TRAILER, HeaderValue::from_static(WARNINGS_TRAILER));
+        response
+    }
+
+    fn content(_: &mut SchemaGenerator) -> Value {
+        json!({ "*/*": {} })
     }
 }

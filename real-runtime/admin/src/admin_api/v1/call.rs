@@ -2,6 +2,7 @@
 
 use crate::admin_api::cluster::Cluster;
 use crate::admin_api::state::Server;
+use broker_core::auth::Permissions;
 use quorate_common::admin_types::v1::Role;
 use quorate_common::config::Config;
 use quorate_node::production::{ProductionNet, ProductionNode};
@@ -14,12 +15,15 @@ use std::rc::Rc;
 pub(super) struct Call {
     pub(super) server: Rc<Server>,
     pub(super) role: Role,
+    /// The topics whose history the caller may read. None, except on a route for readers.
+    pub(super) permissions: Rc<Permissions>,
     audit_details: Rc<RefCell<Map<String, Value>>>,
 }
 
 impl Call {
-    pub(super) fn new(server: Rc<Server>, role: Role) -> Self {
-        Call { server, role, audit_details: Rc::default() }
+    pub(super) fn new(server: Rc<Server>, role: Role, permissions: Option<Permissions>) -> Self {
+        let permissions = Rc::new(permissions.unwrap_or(Permissions { rules: Vec::new(), otherwise: false }));
+        Call { server, role, permissions, audit_details: Rc::default() }
     }
 
     /// The local node. Do not hold a borrow of it across an `await`.

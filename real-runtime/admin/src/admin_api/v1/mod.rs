@@ -18,9 +18,10 @@ mod handlers;
 mod member;
 mod openapi;
 mod refusal_limiter;
+mod repeated;
 mod route;
 mod router;
 mod table;
 
 pub(super) use member::start as start_member;
-pub(super) use router::Router;
+pub(super) use router::{Authenticated, Router};

@@ -30,6 +30,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
             "securitySchemes": {
                 "admin": bearer("The token in `admin.token_file`."),
                 "monitor": bearer("The read-only token in `monitoring.token_file`."),
+                "user": { "type": "http", "scheme": "basic", "description": "An MQTT user's name and password." },
             },
         },
     })
@@ -37,6 +38,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
 
 fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     let security = match route.role {
+        _ if route.is_for_readers => json!([{ "user": [] }, { "admin": [] }]),
         Role::Monitor => json!([{ "monitor": [] }, { "admin": [] }]),
         Role::Admin => json!([{ "admin": [] }]),
     };

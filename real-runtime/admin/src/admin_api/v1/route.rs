@@ -30,6 +30,8 @@ pub(super) struct Route {
     pub(super) body_bytes_max: fn(&Config) -> usize,
     /// Whether a successful request is logged only if its handler calls [`Call::audit`].
     pub(super) is_bulk: bool,
+    /// Whether the route reads history, for the admin role or with the rights of an MQTT user.
+    pub(super) is_for_readers: bool,
     /// The route's handler, which takes the query string and the request body.
     pub(super) handler: Handler,
     pub(super) query_schema: fn(&mut SchemaGenerator) -> Schema,
@@ -57,6 +59,7 @@ impl Route {
             summary,
             body_bytes_max: |_| BODY_BYTES_MAX,
             is_bulk: false,
+            is_for_readers: false,
             handler: Box::new(move |call, query, body| {
                 Box::pin(
                     async move { Ok(handler(call, parse_query(&query)?, B::decode(body)?).await?.encode()) },
@@ -71,6 +74,11 @@ impl Route {
     /// Requires [`Role::Admin`] for a GET route that reveals secrets. Its requests are then logged.
     pub(super) fn admin_only(self) -> Self {
         Route { role: Role::Admin, ..self }
+    }
+
+    /// Admits MQTT users instead of [`Role::Monitor`]. The handler must apply [`Call::permissions`].
+    pub(super) fn for_readers(self) -> Self {
+        Route { is_for_readers: true, ..self }
     }
 
     /// Sets the maximum size of the request body, in bytes.

@@ -6,9 +6,10 @@ use super::error::ApiError;
 use super::refusal_limiter::RefusalLimiter;
 use super::route::{PREFIX, Route};
 use super::table;
-use crate::admin_api::access_control::{CROSS_ORIGIN, Peer, is_cross_origin};
+use crate::admin_api::access_control::{CROSS_ORIGIN, Peer, basic_login, is_cross_origin};
 use crate::admin_api::response::Body;
 use crate::admin_api::state::Server;
+use broker_core::auth::Permissions;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
@@ -16,8 +17,11 @@ use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
 use quorate_common::admin_types::v1::{ErrorBody, Role};
 use quorate_common::escape::{escape_json, plain};
+use quorate_node::node::Node;
+use quorate_node::node::readers::ReaderRefusal;
 use serde_json::{Map, Value, json};
 use std::cell::RefCell;
+use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::task::spawn_local;
@@ -27,6 +31,10 @@ use tokio::time::timeout;
 const BODY_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a client's method and path in a log line, in characters.
 const LOGGED_CHARS_MAX: usize = 100;
+
+/// Marks the response to a request whose credentials were accepted.
+#[derive(Clone, Copy)]
+pub(in crate::admin_api) struct Authenticated;
 
 /// Serves the routes below `/api/v1`.
 pub(in crate::admin_api) struct Router {
@@ -68,12 +76,19 @@ impl Router {
         let allowed = same_path().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
         let (mut details, mut is_admin) = (Map::new(), false);
         let result = async {
-            let role =
-                self.authorize(&head.headers, peer, route.map_or(Role::Monitor, |route| route.role))?;
+            let (role, permissions) = match route {
+                Some(route) if route.is_for_readers => {
+                    (Role::Monitor, Some(self.authorize_reader(&head.headers, peer).await?))
+                }
+                _ => (
+                    self.authorize(&head.headers, peer, route.map_or(Role::Monitor, |route| route.role))?,
+                    None,
+                ),
+            };
             is_admin = role == Role::Admin;
             let route = route.ok_or_else(|| no_route(&allowed))?;
             let body = read_body(body, (route.body_bytes_max)(&self.server.config)).await?;
-            let call = Call::new(self.server.clone(), role);
+            let call = Call::new(self.server.clone(), role, permissions);
             let query = head.uri.query().unwrap_or_default().to_owned();
             let result = (route.handler)(call.clone(), query, body).await;
             details = call.take_audit_details();
@@ -94,6 +109,9 @@ impl Router {
             self.record(name, peer, details, result.as_ref().err());
         }
         let mut response = result.unwrap_or_else(error_response);
+        if response.status().is_success() {
+            response.extensions_mut().insert(Authenticated);
+        }
         if response.status() == StatusCode::METHOD_NOT_ALLOWED {
             response.headers_mut().extend(HeaderValue::from_str(&allowed).map(|value| (ALLOW, value)));
         }
@@ -123,6 +141,42 @@ impl Router {
                  `Authorization: Bearer TOKEN`",
             )),
         }
+    }
+
+    /// Returns the topics whose history a request may read.
+    async fn authorize_reader(&self, headers: &HeaderMap, peer: Peer) -> Result<Permissions, ApiError> {
+        if is_cross_origin(headers) {
+            return Err(ApiError::new(StatusCode::FORBIDDEN, CROSS_ORIGIN));
+        }
+        let (login, role) = (basic_login(headers), self.server.guard.borrow().role(headers, peer));
+        if login.is_none() && matches!(role, Ok(Role::Admin)) {
+            return Ok(Permissions::all());
+        }
+        let address =
+            if let Peer::Network(address) = peer { address } else { (Ipv4Addr::LOCALHOST, 0).into() };
+        let (node, client_ids) = (self.server.cluster.node(), self.server.config.client_ids());
+        // Without a verified password, the request is anonymous, and needs the right to use the dashboard too.
+        let is_anonymous = login.is_none() || node.borrow().password_cache().is_none();
+        let _permit = match (is_anonymous, role) {
+            (true, Err(_)) => {
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, ReaderRefusal::NoLogin.to_string()));
+            }
+            (true, Ok(_)) => None,
+            (false, _) => Some(self.server.admission.try_acquire(address).map_err(|error| {
+                ApiError::new(StatusCode::TOO_MANY_REQUESTS, format!("{error}; try again later"))
+            })?),
+        };
+        let login = login.as_ref().map(|(user, password)| (user.as_str(), &password[..]));
+        Node::authenticate_reader(node, login, address, &client_ids).await.map_err(|refusal| {
+            let status = match refusal {
+                ReaderRefusal::NoLogin | ReaderRefusal::WrongPassword => StatusCode::UNAUTHORIZED,
+                ReaderRefusal::Busy => StatusCode::TOO_MANY_REQUESTS,
+                ReaderRefusal::NoPasswordListener | ReaderRefusal::Banned | ReaderRefusal::UnsafeName => {
+                    StatusCode::FORBIDDEN
+                }
+            };
+            ApiError::new(status, refusal.to_string())
+        })
     }
 
     /// Writes a request's outcome to the audit log and the node's log.

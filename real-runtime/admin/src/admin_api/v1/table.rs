@@ -43,6 +43,26 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/qos0-upgrades", "List the replicated filters that extend `messages.upgrade_qos0`", handlers::access::qos0_upgrades::list),
         Route::new(Method::PUT, "/qos0-upgrades", "Deliver the QoS 0 messages of some topics with QoS 1", handlers::access::qos0_upgrades::add),
         Route::new(Method::DELETE, "/qos0-upgrades", "Stop upgrading the QoS 0 messages of some topics", handlers::access::qos0_upgrades::remove),
+        Route::new(Method::GET, "/archive", "Get the archive's filters and copies", handlers::archive::policy::status),
+        Route::new(Method::PUT, "/archive/filter", "Archive some topics, or change their retention", handlers::archive::policy::add),
+        Route::new(Method::DELETE, "/archive/filter", "Stop archiving some topics, and keep their readings", handlers::archive::policy::remove),
+        Route::new(Method::POST, "/archive/deletions", "Delete readings from every copy", handlers::archive::policy::delete),
+        Route::new(Method::DELETE, "/archive/deletions", "Allow deleted readings to be imported again", handlers::archive::policy::withdraw_deletions),
+        Route::new(Method::GET, "/archive/readings", "Stream archived readings as CSV or JSON", handlers::archive::readings::export)
+            .for_readers(),
+        Route::new(Method::GET, "/archive/database", "Get archived readings as an SQLite file", handlers::archive::readings::database)
+            .for_readers(),
+        Route::new(Method::GET, "/archive/plot", "Get the points for a plot of an archived topic", handlers::archive::readings::plot)
+            .for_readers(),
+        Route::new(Method::GET, "/archive/topics", "List the archived topics that the caller may read", handlers::archive::readings::topics)
+            .for_readers(),
+        Route::new(Method::POST, "/archive/inventory", "Start a backup of the archive", handlers::archive::transfer::inventory),
+        Route::new(Method::POST, "/archive/rows", "Run a step of a backup of the archive", handlers::archive::transfer::rows)
+            .bulk(),
+        Route::new(Method::POST, "/archive/import", "Run a step of `quorate archive import`", handlers::archive::transfer::import)
+            .bulk()
+            .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
+        Route::new(Method::POST, "/archive/coverage", "Finish the import of a whole copy", handlers::archive::transfer::coverage),
         Route::new(Method::GET, "/sessions", "List the sessions and the shared subscriptions", handlers::sessions::list),
         Route::new(Method::GET, "/session", "Get a session and its first queued messages", handlers::sessions::show),
         Route::new(Method::DELETE, "/session", "Delete a session and its queue, and disconnect its client", handlers::sessions::delete),

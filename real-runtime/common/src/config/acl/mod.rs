@@ -299,6 +299,27 @@ pub fn permissions(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Resu
     Ok(Permissions { rules, otherwise: false })
 }
 
+/// The permissions of `user` outside MQTT, where no client identifier vouches for anything. A rule that
+/// depends on the identifier allows nothing. A denial applies if it covers `forced_id`, the start of the
+/// identifiers that this user must have.
+///
+/// # Errors
+/// As for [`permissions`].
+pub fn reader_permissions(
+    acl: &[AclRule],
+    forced_id: &str,
+    user: Option<&str>,
+) -> Result<Permissions, UnsafeName> {
+    let needs_id =
+        |rule: &AclRule| rule.filter.contains("%c") || rule.client.as_ref().is_some_and(|it| it != "*");
+    let mut rules = Vec::new();
+    for rule in acl.iter().filter(|rule| rule.access == AclAccess::Deny || !needs_id(rule)) {
+        rule.rules_for(forced_id, user, &mut rules)?;
+    }
+    rules.retain(|rule| rule.action == Action::Subscribe);
+    Ok(Permissions { rules, otherwise: acl.is_empty() })
+}
+
 /// Finds the first rule under which this client identifier or user name gets the client refused, or else the
 /// first rule that is skipped because of them.
 pub fn explain_names<'a>(acl: &'a [AclRule], client_id: &str, user: Option<&str>) -> Option<NameProblem<'a>> {

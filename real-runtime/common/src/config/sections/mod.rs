@@ -2,6 +2,7 @@
 
 pub(super) mod admin;
 pub(super) mod alerts;
+pub(super) mod archive;
 pub(super) mod auth;
 pub(super) mod backlog;
 pub(super) mod backup;

@@ -218,6 +218,7 @@ impl<S: Stream> Node<S> {
             // The host state is a few seconds old, and `safe-to-stop` must see a file that was just deleted.
             restart_obstacle: crate::storage::describe_damage(&self.storage.damaged_files())
                 .or_else(|| self.inspect_state.host.restart_obstacle.clone()),
+            archive: self.inspect_state.host.archive.clone(),
         };
         NodeStatus {
             report: Some(report.into()),
@@ -292,6 +293,10 @@ impl<S: Stream> AlertHost for Node<S> {
     fn absent_recorders(&self) -> Vec<String> {
         let Ok(browser) = self.browse() else { return Vec::new() };
         browser.absent_recorders().map(str::to_owned).collect()
+    }
+
+    fn refused_readers(&self) -> u64 {
+        self.authenticator.refused_readers
     }
 
     fn damaged_segments(&mut self) -> usize {

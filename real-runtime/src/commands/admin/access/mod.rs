@@ -5,6 +5,6 @@ pub(in crate::commands) mod bans;
 pub(in crate::commands) mod limits;
 pub(in crate::commands) mod reload;
 pub(in crate::commands) mod revocations;
-pub(super) mod shared;
+pub(in crate::commands) mod shared;
 mod user_import;
 pub(in crate::commands) mod users;

@@ -23,7 +23,7 @@ pub(super) fn confirm_password_checks(api: &mut Api, confirmation: Confirmation)
 }
 
 /// Prints `summary` and the warnings of a change.
-pub(in crate::commands::admin) fn print_change(
+pub(in crate::commands) fn print_change(
     format: Format,
     changed: &SettingsChanged,
     summary: &str,
@@ -32,7 +32,7 @@ pub(in crate::commands::admin) fn print_change(
 }
 
 /// One line for each warning.
-pub(in crate::commands::admin) fn notes(warnings: &[impl AsRef<str>]) -> String {
+pub(in crate::commands) fn notes(warnings: &[impl AsRef<str>]) -> String {
     let lines: Vec<String> = warnings.iter().map(|text| format!("note: {}", plain(text.as_ref()))).collect();
     lines.join("\n")
 }

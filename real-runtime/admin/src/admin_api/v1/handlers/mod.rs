@@ -2,6 +2,7 @@
 
 pub(super) mod access;
 pub(super) mod alerts;
+pub(super) mod archive;
 pub(super) mod backup;
 pub(super) mod clients;
 pub(super) mod dead_letters;

@@ -13,7 +13,7 @@ use serde_json::json;
 /// Commits the changes to the replicated settings that `plan` returns, and waits until the connected members
 /// have applied them. `plan` can add details to the response, and is called again if the settings change
 /// concurrently.
-pub(super) async fn commit(
+pub(in crate::admin_api::v1::handlers) async fn commit(
     call: &Call,
     plan: impl Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<Entry>, ApiError>,
 ) -> Result<SettingsChanged, ApiError> {
@@ -44,7 +44,7 @@ async fn commit_dyn(call: &Call, plan: &Plan<'_>) -> Result<SettingsChanged, Api
 }
 
 /// Checks that the value of `field` is not empty, and that a client could send it as an MQTT string.
-pub(super) fn check_string(field: &str, value: &str) -> Result<(), ApiError> {
+pub(in crate::admin_api::v1::handlers) fn check_string(field: &str, value: &str) -> Result<(), ApiError> {
     if value.is_empty() || value.len() > usize::from(u16::MAX) || value.contains('\0') {
         return Err(ApiError::bad_request(format!("`{field}` must have 1 to 65535 bytes, and no U+0000")));
     }
@@ -52,14 +52,20 @@ pub(super) fn check_string(field: &str, value: &str) -> Result<(), ApiError> {
 }
 
 /// Parses the field `filter`, and adds it to the audit record.
-pub(super) fn parse_filter(call: &Call, text: &str) -> Result<TopicFilter, ApiError> {
+pub(in crate::admin_api::v1::handlers) fn parse_filter(
+    call: &Call,
+    text: &str,
+) -> Result<TopicFilter, ApiError> {
     let filter = parse_filter_in("filter", text)?;
     call.audit(json!({ "filter": text }));
     Ok(filter)
 }
 
 /// Parses the topic filter in `field`.
-pub(super) fn parse_filter_in(field: &str, text: &str) -> Result<TopicFilter, ApiError> {
+pub(in crate::admin_api::v1::handlers) fn parse_filter_in(
+    field: &str,
+    text: &str,
+) -> Result<TopicFilter, ApiError> {
     check_string(field, text)?;
     let filter = TopicFilter::parse(&text.into())
         .map_err(|error| ApiError::bad_request(format!("`{field}` is invalid: {error}")))?;

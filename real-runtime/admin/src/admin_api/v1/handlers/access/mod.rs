@@ -3,7 +3,7 @@
 
 pub(in crate::admin_api::v1) mod acl;
 pub(in crate::admin_api::v1) mod bans;
-mod commit;
+pub(super) mod commit;
 pub(in crate::admin_api::v1) mod definitions;
 pub(in crate::admin_api::v1) mod limits;
 pub(in crate::admin_api::v1) mod monitoring;

@@ -1,0 +1,155 @@
+//! Barriers, after which a copy has every reading that was acknowledged before, or a gap in its place.
+
+use super::{TICK, now_ms};
+use crate::admin_api::state::Server;
+use broker_core::ids::{Incarnation, ShardId};
+use broker_core::internal::admin::{Command, Outcome};
+use futures_util::future::join_all;
+use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy};
+use quorate_node::node::Node;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+/// The interval of a holder's own barriers, and their time limit.
+pub(super) const INTERVAL: Duration = Duration::from_secs(30);
+/// The delay before a failed barrier is repeated.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// A connection whose subscriptions are stored.
+#[derive(Debug)]
+pub(super) struct Feed {
+    pub(super) session: Incarnation,
+    pub(super) filters: Vec<ArchiveFilter>,
+    /// The shards in which the filters can match.
+    pub(super) shards: Vec<ShardId>,
+}
+
+impl Feed {
+    /// Whether subscriptions to `filters` are exactly those of `policy`.
+    pub(super) fn has_filters(filters: &[ArchiveFilter], policy: &ArchivePolicy) -> bool {
+        let keys = |filters: &[ArchiveFilter]| {
+            Vec::from_iter(filters.iter().map(|it| (it.filter.clone(), it.added_ms)))
+        };
+        keys(filters) == keys(&policy.filters)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Barriers {
+    feed: RefCell<Option<Rc<Feed>>>,
+    /// The shards whose markers each barrier in progress lacks.
+    pending: RefCell<BTreeMap<u64, BTreeSet<ShardId>>>,
+    /// The start of the last barrier that the current feed has passed.
+    passed_at: Cell<Option<Instant>>,
+    /// The system time of the same, until it is stored.
+    synced_ms: Cell<Option<i64>>,
+}
+
+impl Barriers {
+    pub(super) fn set_feed(&self, feed: Option<Feed>) {
+        self.feed.replace(feed.map(Rc::new));
+        self.passed_at.set(None);
+        self.synced_ms.set(None);
+    }
+
+    pub(super) fn has_feed(&self) -> bool {
+        self.feed.borrow().is_some()
+    }
+
+    /// The age of the last barrier of the current feed.
+    pub(super) fn lag(&self) -> Option<Duration> {
+        self.passed_at.get().map(|at| at.elapsed())
+    }
+
+    pub(super) fn take_synced_ms(&self) -> Option<i64> {
+        self.synced_ms.take()
+    }
+
+    pub(super) fn on_stored(&self, markers: &[(u64, ShardId)]) {
+        for (token, shard) in markers {
+            self.pending.borrow_mut().entry(*token).and_modify(|shards| _ = shards.remove(shard));
+        }
+    }
+
+    fn is_current(&self, feed: &Rc<Feed>) -> bool {
+        self.feed.borrow().as_ref().is_some_and(|current| Rc::ptr_eq(current, feed))
+    }
+}
+
+/// Forgets a barrier when its future completes or is dropped.
+struct PendingGuard<'b>(&'b Barriers, u64);
+
+impl Drop for PendingGuard<'_> {
+    fn drop(&mut self) {
+        self.0.pending.borrow_mut().remove(&self.1);
+    }
+}
+
+/// Passes a barrier after each connect, and then at intervals.
+pub(super) async fn run(server: Rc<Server>) {
+    let barriers = &server.archive.barriers;
+    loop {
+        if barriers.has_feed() && barriers.lag().is_none_or(|lag| lag >= INTERVAL) {
+            let result = pass(&server, INTERVAL).await;
+            server.archive.observations.borrow_mut().barrier_error = result.err();
+        }
+        server.archive.wait(TICK).await;
+    }
+}
+
+/// Passes a barrier within `limit`.
+///
+/// # Errors
+/// The reason why the copy may lack recent readings.
+pub(super) async fn pass(server: &Server, limit: Duration) -> Result<(), String> {
+    let deadline = Instant::now() + limit;
+    loop {
+        match attempt(server, deadline).await {
+            Err(_) if Instant::now() + RETRY_DELAY < deadline && server.holder_policy().is_some() => {
+                sleep(RETRY_DELAY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+async fn attempt(server: &Server, deadline: Instant) -> Result<(), String> {
+    let (archive, barriers) = (&server.archive, &server.archive.barriers);
+    let policy = server.holder_policy().ok_or("the node is not a holder")?;
+    let feed = barriers.feed.borrow().clone().filter(|feed| Feed::has_filters(&feed.filters, &policy));
+    let feed = feed.ok_or("the copy is not connected to its queue")?;
+    let (began, began_ms) = (Instant::now(), now_ms());
+    // A marker of an earlier process can still be in the queue.
+    let token = super::random_u64()?;
+    barriers.pending.borrow_mut().insert(token, feed.shards.iter().copied().collect());
+    let _guard = PendingGuard(barriers, token);
+
+    let mark = |shard: &ShardId| {
+        Node::execute_command(
+            server.cluster.node(),
+            Command::MarkArchive { shard: *shard, session: feed.session, token },
+        )
+    };
+    let outcomes = timeout_at(deadline, join_all(feed.shards.iter().map(mark))).await;
+    let outcomes = outcomes.map_err(|_| "a shard does not respond, so the cluster may lack a quorum")?;
+    for (outcome, shard) in outcomes.into_iter().zip(&feed.shards) {
+        if outcome.map_err(|error| format!("shard {shard}: {error}"))?
+            != (Outcome::Marked { has_queue: true })
+        {
+            return Err("the copy's queue has been deleted".to_owned());
+        }
+    }
+    let is_over =
+        || (barriers.pending.borrow()[&token].is_empty() || !barriers.is_current(&feed)).then_some(());
+    archive.wait_for(deadline, is_over).await.ok_or("the copy is still storing its queue")?;
+    if !barriers.is_current(&feed) {
+        return Err("the copy has reconnected to its queue".to_owned());
+    }
+    barriers.passed_at.set(barriers.passed_at.get().max(Some(began)));
+    barriers.synced_ms.set(barriers.synced_ms.get().max(Some(began_ms)));
+    archive.changed.notify_waiters();
+    Ok(())
+}

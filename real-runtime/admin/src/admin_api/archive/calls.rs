@@ -1,0 +1,187 @@
+//! The requests that members send each other about their copies.
+
+use super::barrier;
+use super::queries::{CancelQuery, ReadQuery, StartQuery};
+use super::routing::Prepare;
+use crate::admin_api::state::Server;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_common::admin_types::v1::archive::{ArchiveGap, CopyStatus, Imported};
+use quorate_node::node::member_calls::MemberCall;
+use quorate_recorder::archive::{ArchiveError, Digest, Inventory, RowPage, RowRange, Store};
+use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long [`AwaitPurge`] waits.
+pub(in crate::admin_api) const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The largest page whose Base64 fits into a frame.
+const PAGE_BYTES_MAX: usize = 200 << 20;
+
+macro_rules! member_calls {
+    ($($call:ident $name:literal -> $response:ty,)*) => {
+        $(impl MemberCall for $call {
+            const NAME: &'static str = $name;
+            type Response = $response;
+        })*
+
+        pub(super) fn register(server: &Rc<Server>) {
+            let calls = server.cluster.node().borrow().member_calls();
+            $({
+                let server = Rc::downgrade(server);
+                calls.register(async move |call: $call| call.run(&*server.upgrade().ok_or("the node has stopped")?).await);
+            })*
+        }
+    };
+}
+
+member_calls! {
+    FetchStatus "archive_status" -> Option<CopyStatus>,
+    FetchInventory "archive_inventory" -> InventoryResponse,
+    FetchRows "archive_rows" -> String,
+    ImportRows "archive_import" -> Option<Imported>,
+    ImportCoverage "archive_coverage" -> (),
+    AwaitPurge "archive_await_purge" -> bool,
+    Prepare "archive_prepare" -> Option<super::routing::Readiness>,
+    StartQuery "archive_start_query" -> Result<(), super::queries::QueryFailure>,
+    ReadQuery "archive_read_query" -> super::queries::EncodedChunk,
+    CancelQuery "archive_cancel_query" -> (),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct FetchStatus {
+    /// Whether the copy first stores its queue, so that it counts the latest readings.
+    pub(super) is_exact: bool,
+}
+
+impl FetchStatus {
+    async fn run(self, server: &Server) -> Result<Option<CopyStatus>, String> {
+        // The status itself reports a copy that lags or fails.
+        if self.is_exact && server.holder_policy().is_some() {
+            let flush = async {
+                _ = barrier::pass(server, STATUS_TIMEOUT).await;
+                _ = server.write_archive(Store::merge).await;
+            };
+            _ = timeout(STATUS_TIMEOUT, flush).await;
+        }
+        Ok(server.copy_status())
+    }
+}
+
+/// Asks for all hours, after a barrier.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct FetchInventory {
+    /// Instead asks for the hours before this one, and for none if they have this digest.
+    pub(in crate::admin_api) unless_settled: Option<(i64, Digest)>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct InventoryResponse {
+    pub(in crate::admin_api) inventory: Inventory,
+    pub(super) has_passed_barrier: bool,
+    pub(super) is_settled_equal: bool,
+    pub(super) is_complete: bool,
+}
+
+impl FetchInventory {
+    async fn run(self, server: &Server) -> Result<InventoryResponse, String> {
+        let is_whole = self.unless_settled.is_none();
+        let began_ms = super::now_ms();
+        let has_passed_barrier = is_whole && barrier::pass(server, BARRIER_TIMEOUT).await.is_ok();
+        let read = move |store: &mut Store| {
+            // A settled hour can have staged rows too, from a late queue.
+            if is_whole || store.has_staged_before(self.unless_settled.map_or(0, |(hour, _)| hour))? {
+                store.merge()?;
+            }
+            // The file may have been opened again since the barrier.
+            let has_passed_barrier = has_passed_barrier && store.is_attached();
+            Ok((store.inventory(has_passed_barrier), has_passed_barrier))
+        };
+        let (mut inventory, has_passed_barrier) = server.write_archive(read).await?;
+        if has_passed_barrier {
+            inventory.synced_ms = began_ms;
+        }
+        let is_settled_equal = self.unless_settled.is_some_and(|(end, digest)| {
+            inventory.hours.retain(|hour, _| *hour < end);
+            inventory.total() == digest
+        });
+        if is_settled_equal {
+            inventory.hours.clear();
+        }
+        let is_complete = server.copy_status().is_some_and(|status| status.problem.is_none());
+        Ok(InventoryResponse { inventory, has_passed_barrier, is_settled_equal, is_complete })
+    }
+}
+
+/// Asks for a [`RowPage`], in Base64.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct FetchRows(pub(in crate::admin_api) RowRange);
+
+impl FetchRows {
+    async fn run(self, server: &Server) -> Result<String, String> {
+        server.read_archive(move |view| encode_page(&view.page(&self.0, &|_| true)?.encode())).await
+    }
+}
+
+pub(in crate::admin_api) fn encode_page(page: &[u8]) -> Result<String, ArchiveError> {
+    match page.len() <= PAGE_BYTES_MAX {
+        true => Ok(STANDARD.encode(page)),
+        false => Err(ArchiveError::Other(format!(
+            "a reading exceeds {} MiB, and cannot be copied",
+            PAGE_BYTES_MAX >> 20
+        ))),
+    }
+}
+
+pub(super) fn decode_page(text: &str) -> Result<RowPage, ArchiveError> {
+    let page = STANDARD.decode(text).ok().and_then(|bytes| RowPage::decode(&bytes));
+    page.ok_or_else(|| ArchiveError::Other("a member has sent malformed readings".to_owned()))
+}
+
+/// Adds a [`RowPage`] in Base64 to a holder's copy.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct ImportRows(pub(in crate::admin_api) String);
+
+impl ImportRows {
+    async fn run(self, server: &Server) -> Result<Option<Imported>, String> {
+        if server.holder_policy().is_none() {
+            return Ok(None);
+        }
+        server.write_archive(move |store| store.insert(&decode_page(&self.0)?.rows, true).map(Some)).await
+    }
+}
+
+/// Tells a holder that it has imported all rows of a whole copy with these gaps.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct ImportCoverage(pub(in crate::admin_api) Vec<ArchiveGap>);
+
+impl ImportCoverage {
+    async fn run(self, server: &Server) -> Result<(), String> {
+        // A new copy records its first gap only when it subscribes.
+        barrier::pass(server, BARRIER_TIMEOUT).await?;
+        server.write_archive(move |store| store.reconcile(Some(&self.0), false)).await
+    }
+}
+
+/// Waits until the member's file lacks the readings of all deletions.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct AwaitPurge;
+
+impl AwaitPurge {
+    async fn run(self, server: &Server) -> Result<bool, String> {
+        await_purge(server, PURGE_TIMEOUT).await
+    }
+}
+
+/// Returns whether the file has been purged within `limit`.
+pub(super) async fn await_purge(server: &Server, limit: Duration) -> Result<bool, String> {
+    // Any job applies the current policy.
+    if let Err(error) = server.write_archive(|_| Ok(())).await {
+        return if server.archive.copy.state().error.is_some() { Err(error) } else { Ok(true) };
+    }
+    let is_purged = || (!server.archive.copy.state().summary.is_purging).then_some(());
+    Ok(server.archive.wait_for(Instant::now() + limit, is_purged).await.is_some())
+}

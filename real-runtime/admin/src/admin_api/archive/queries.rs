@@ -1,0 +1,425 @@
+//! Runs queries on threads of low priority, and streams their output to this node or to another member.
+
+use super::copy::Location;
+use crate::admin_api::state::Server;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_core::auth::{Action, Permissions, Rule};
+use broker_core::ids::NodeId;
+use broker_core::{TopicFilter, TopicName};
+use bytes::Bytes;
+use quorate_common::admin_types::v1::archive::{
+    ArchivedTopicsQuery, ExportQuery, LATEST_MS, PlotQuery, ReadingSelection,
+};
+use quorate_node::simulation;
+use quorate_node::util::tasks::spawn_background;
+use quorate_recorder::archive::{ArchiveError, RowRange, View};
+use quorate_recorder::export::{self, Request};
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{Mutex, Semaphore, mpsc};
+use tokio::task::spawn_local;
+use tokio::time::{Instant, timeout};
+
+const CHUNK_BYTES: usize = 128 << 10;
+/// The number of chunks that a query may be ahead of its client.
+const CHUNKS_MAX: usize = 4;
+/// How long a query waits for another one to end.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member's request waits for the next chunk, before the response tells it to ask again.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// A query ends if the member that forwards it does not read for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The prefix of the temporary files for SQLite copies.
+const DOWNLOAD_PREFIX: &str = "download-";
+
+/// A query with the rights of its user.
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::admin_api) struct Query {
+    kind: QueryKind,
+    /// The rules for subscriptions, each with whether it allows, and the decision without a matching rule.
+    rules: (Vec<(TopicFilter, bool)>, bool),
+    /// The time from which ages count back.
+    now: SystemTime,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::admin_api) enum QueryKind {
+    Export(ExportQuery),
+    Database(ReadingSelection),
+    Plot(PlotQuery),
+    Topics(ArchivedTopicsQuery),
+}
+
+/// The reason why a query does not start.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::admin_api) enum QueryFailure {
+    /// Too many queries are running.
+    Busy(String),
+    Unavailable(String),
+}
+
+/// The next part of a query's output. `End` has the warnings.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::admin_api) enum Chunk<T = Bytes> {
+    Data(T),
+    End(Vec<String>),
+    Failed(String),
+}
+
+/// A chunk in Base64, or none yet.
+pub(super) type EncodedChunk = Option<Chunk<String>>;
+
+impl Query {
+    pub(in crate::admin_api) fn new(kind: QueryKind, permissions: &Permissions, now: SystemTime) -> Self {
+        let rules = permissions.rules.iter().filter(|rule| rule.action == Action::Subscribe);
+        Query {
+            kind,
+            rules: (rules.map(|rule| (rule.filter.clone(), rule.allow)).collect(), permissions.otherwise),
+            now,
+        }
+    }
+
+    /// The validated selection and layout, for the file at `path`.
+    ///
+    /// # Errors
+    /// If a parameter is invalid.
+    pub(in crate::admin_api) fn request(&self, path: PathBuf) -> Result<Request, String> {
+        let with = |selection| ExportQuery { selection, ..ExportQuery::default() };
+        let query = match &self.kind {
+            QueryKind::Export(query) => query.clone(),
+            QueryKind::Database(selection) => with(selection.clone()),
+            QueryKind::Plot(PlotQuery { since, until, .. }) => with(ReadingSelection {
+                since: since.clone(),
+                until: until.clone(),
+                ..ReadingSelection::default()
+            }),
+            QueryKind::Topics(_) => ExportQuery::default(),
+        };
+        Request::new(path, &query, self.now).map_err(|error| error.to_string())
+    }
+
+    /// Writes the response to `output`, and returns the warnings.
+    fn run(&self, path: &Path, scratch: &Scratch, output: &mut Output) -> Result<Vec<String>, String> {
+        let rule = |(filter, allow): &(TopicFilter, bool)| Rule {
+            allow: *allow,
+            action: Action::Subscribe,
+            filter: filter.clone(),
+        };
+        let permissions =
+            Permissions { rules: self.rules.0.iter().map(rule).collect(), otherwise: self.rules.1 };
+        let request = self.request(path.to_owned())?;
+        let name = |topic: &str| TopicName::parse(topic.into()).ok();
+        // An imported topic can be invalid. No rule matches it.
+        let is_visible = |topic: &str| {
+            name(topic).map_or(permissions.otherwise, |it| permissions.allows(Action::Subscribe, &it))
+        };
+        let sender = output.0.clone();
+        let is_wanted = || !sender.is_closed();
+        let mut output = BufWriter::with_capacity(CHUNK_BYTES, output);
+        let view = || View::open(path);
+        let result = match &self.kind {
+            QueryKind::Export(query) => {
+                let warnings = export::run_in_node(&request, &is_visible, &mut output, query.terminal);
+                Ok(warnings.map_err(|error| error.to_string())?)
+            }
+            QueryKind::Database(_) => {
+                let is_selected = |it: &str| {
+                    is_visible(it) && name(it).map_or(request.filters.is_empty(), |it| request.selects(&it))
+                };
+                let (since_ms, until_ms) =
+                    (request.range.since_ms.max(0), request.range.until_ms.min(LATEST_MS + 1));
+                let range = RowRange { since_ms, until_ms, after: None };
+                let limits = (scratch.bytes_max(), &is_wanted as _);
+                let copied = view().and_then(|view| view.copy_to(&scratch.path, range, &is_selected, limits));
+                let file = copied.and_then(|()| Ok(File::open(&scratch.path)?));
+                let removed = fs::remove_file(&scratch.path);
+                file.and_then(|mut file| Ok(removed.and_then(|()| io::copy(&mut file, &mut output))?))
+                    .map(|_| Vec::new())
+            }
+            QueryKind::Plot(query) if !is_visible(&query.topic) => {
+                return Err("the user may not read this topic".to_owned());
+            }
+            QueryKind::Plot(query) => {
+                let plot = view().and_then(|view| export::plot(&view, query, request.range, &is_wanted));
+                plot.and_then(|plot| write_json(&mut output, &plot))
+            }
+            QueryKind::Topics(ArchivedTopicsQuery { search }) => {
+                let topics = view().and_then(|view| view.topics(&|it| it.contains(search) && is_visible(it)));
+                topics.and_then(|topics| write_json(&mut output, &topics))
+            }
+        };
+        result.and_then(|warnings| Ok(output.flush().map(|()| warnings)?)).map_err(|error| match error {
+            ArchiveError::OverBudget => {
+                "the node lacks the disk space to prepare this SQLite copy; select fewer readings, or download CSV".to_owned()
+            }
+            error => format!("cannot read the archive: {error}"),
+        })
+    }
+}
+
+fn write_json(output: &mut impl Write, value: &impl Serialize) -> Result<Vec<String>, ArchiveError> {
+    Ok(serde_json::to_writer(output, value).map(|()| Vec::new()).map_err(io::Error::from)?)
+}
+
+/// The temporary file of one query.
+struct Scratch {
+    path: PathBuf,
+    location: Location,
+    queries_max: u16,
+}
+
+impl Scratch {
+    fn bytes_max(&self) -> u64 {
+        self.location.temporary_bytes_max(self.queries_max)
+    }
+}
+
+/// The sending end of a query, on its thread.
+struct Output(mpsc::Sender<Chunk>);
+
+impl Output {
+    fn send(&self, chunk: Chunk) -> io::Result<()> {
+        let is_sent = match self.0.try_send(chunk) {
+            Err(TrySendError::Full(chunk)) => self.0.blocking_send(chunk).is_ok(),
+            result => result.is_ok(),
+        };
+        if is_sent { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let part = &bytes[..bytes.len().min(CHUNK_BYTES)];
+        self.send(Chunk::Data(Bytes::copy_from_slice(part))).map(|()| part.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The queries of this node's copy.
+pub(super) struct Queries {
+    slots: Arc<Semaphore>,
+    started: RefCell<u64>,
+    /// The queries that other members forward, by the member's ID for them.
+    forwarded: RefCell<BTreeMap<u64, (Instant, Rc<Mutex<Forwarded>>)>>,
+    /// The queries that this node has forwarded and no longer reads.
+    abandoned: RefCell<Vec<(NodeId, u64)>>,
+}
+
+struct Forwarded {
+    chunks: mpsc::Receiver<Chunk>,
+    /// The last chunk and its number, because a call can be repeated.
+    last: Option<(u64, Chunk)>,
+}
+
+impl Queries {
+    pub(super) fn new(queries_max: u16) -> Self {
+        Queries {
+            slots: Arc::new(Semaphore::new(queries_max.into())),
+            started: 0.into(),
+            forwarded: RefCell::default(),
+            abandoned: RefCell::default(),
+        }
+    }
+
+    /// Ends the forwarded queries that nobody reads.
+    pub(super) fn expire(&self) {
+        self.forwarded.borrow_mut().retain(|_, (read_at, _)| read_at.elapsed() < IDLE_TIMEOUT);
+    }
+}
+
+/// Starts `query` on this node's copy.
+async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, QueryFailure> {
+    let (queries, location) = (&server.archive.queries, server.archive.copy.location.clone());
+    let queries_max = server.config.archive.queries_max;
+    let policy = server
+        .archive_policy()
+        .ok_or_else(|| QueryFailure::Unavailable("the node has no archive".to_owned()))?;
+    let Ok(Ok(slot)) = timeout(QUEUE_TIMEOUT, queries.slots.clone().acquire_owned()).await else {
+        return Err(QueryFailure::Busy(format!(
+            "the archive at node {} is busy with {queries_max} queries; try again later, use another node, or raise \
+             `archive.queries_max`",
+            server.cluster.own_id()
+        )));
+    };
+    let number = queries.started.replace_with(|number| *number + 1);
+    let path = location.path(&policy);
+    let scratch = Scratch {
+        path: location.directory.join(format!("{DOWNLOAD_PREFIX}{number}")),
+        location,
+        queries_max,
+    };
+    // A simulation has one thread, which must not block.
+    let (sender, chunks) = mpsc::channel(if simulation::is_active() { 1 << 20 } else { CHUNKS_MAX });
+    let work = move || {
+        let mut output = Output(sender);
+        let end = query.run(&path, &scratch, &mut output).map_or_else(Chunk::Failed, Chunk::End);
+        drop(slot);
+        // The client may have gone.
+        _ = output.send(end);
+    };
+    let spawned = spawn_background("archive-query", work);
+    spawned
+        .map(|()| chunks)
+        .map_err(|error| QueryFailure::Unavailable(format!("cannot start a thread: {error}")))
+}
+
+/// Deletes the temporary files of an earlier process.
+pub(super) fn remove_downloads(directory: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_name().as_encoded_bytes().starts_with(DOWNLOAD_PREFIX.as_bytes()) {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+async fn receive(server: &Server, chunks: &mut mpsc::Receiver<Chunk>) -> Chunk {
+    let bug = || {
+        Chunk::Failed("the query's thread has failed; this is a bug in Quorate, please report it".to_owned())
+    };
+    let chunk = chunks.recv().await.unwrap_or_else(bug);
+    if matches!(chunk, Chunk::Failed(_)) {
+        server.archive.copy.is_suspect.set(true);
+    }
+    chunk
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct StartQuery(u64, Query);
+
+impl StartQuery {
+    pub(super) async fn run(self, server: &Server) -> Result<Result<(), QueryFailure>, String> {
+        Ok(start(server, self.1).await.map(|chunks| {
+            let forwarded = Rc::new(Mutex::new(Forwarded { chunks, last: None }));
+            server.archive.queries.forwarded.borrow_mut().insert(self.0, (Instant::now(), forwarded));
+        }))
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ReadQuery {
+    id: u64,
+    number: u64,
+}
+
+impl ReadQuery {
+    pub(super) async fn run(self, server: &Server) -> Result<EncodedChunk, String> {
+        let found =
+            server.archive.queries.forwarded.borrow_mut().get_mut(&self.id).map(|(read_at, forwarded)| {
+                *read_at = Instant::now();
+                forwarded.clone()
+            });
+        let found = found
+            .ok_or("the query has ended, because its node restarted or its client paused for too long")?;
+        let mut forwarded = found.lock().await;
+        if forwarded.last.as_ref().map_or(0, |(number, _)| number + 1) == self.number {
+            let Ok(chunk) = timeout(POLL_TIMEOUT, receive(server, &mut forwarded.chunks)).await else {
+                return Ok(None);
+            };
+            forwarded.last = Some((self.number, chunk));
+        }
+        match forwarded
+            .last
+            .clone()
+            .filter(|(number, _)| *number == self.number)
+            .ok_or("a chunk was skipped")?
+            .1
+        {
+            Chunk::Data(bytes) => Ok(Some(Chunk::Data(STANDARD.encode(bytes)))),
+            Chunk::End(warnings) => Ok(Some(Chunk::End(warnings))),
+            Chunk::Failed(error) => Ok(Some(Chunk::Failed(error))),
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct CancelQuery(u64);
+
+impl CancelQuery {
+    pub(super) async fn run(self, server: &Server) -> Result<(), String> {
+        server.archive.queries.forwarded.borrow_mut().remove(&self.0);
+        Ok(())
+    }
+}
+
+/// The output of a query at any member. Dropping it ends the query.
+pub(in crate::admin_api) struct QueryStream {
+    server: Rc<Server>,
+    source: Source,
+}
+
+enum Source {
+    Own(mpsc::Receiver<Chunk>),
+    Member(NodeId, ReadQuery),
+}
+
+impl QueryStream {
+    pub(in crate::admin_api) async fn start(
+        server: Rc<Server>,
+        node: NodeId,
+        query: Query,
+    ) -> Result<Self, QueryFailure> {
+        if node == server.cluster.own_id() {
+            return Ok(QueryStream { source: Source::Own(start(&server, query).await?), server });
+        }
+        let unavailable = |error| QueryFailure::Unavailable(format!("node {node} cannot answer: {error}"));
+        let id = super::random_u64().map_err(unavailable)?;
+        server.cluster.call_one(node, &StartQuery(id, query), CALL_TIMEOUT).await.map_err(unavailable)??;
+        Ok(QueryStream { source: Source::Member(node, ReadQuery { id, number: 0 }), server })
+    }
+
+    /// The next chunk. Only data is followed by another one.
+    pub(in crate::admin_api) async fn next(&mut self) -> Chunk {
+        let (node, read) = match &mut self.source {
+            Source::Own(chunks) => return receive(&self.server, chunks).await,
+            Source::Member(node, read) => (*node, read),
+        };
+        loop {
+            let chunk = match self.server.cluster.call_one(node, &*read, CALL_TIMEOUT).await {
+                Ok(None) => continue,
+                Ok(Some(Chunk::Data(text))) => {
+                    STANDARD.decode(text).map(|it| Chunk::Data(it.into())).map_err(|it| it.to_string())
+                }
+                Ok(Some(Chunk::End(warnings))) => Ok(Chunk::End(warnings)),
+                Ok(Some(Chunk::Failed(error))) | Err(error) => Err(error),
+            };
+            read.number += 1;
+            return chunk.unwrap_or_else(|error| Chunk::Failed(format!("node {node}: {error}")));
+        }
+    }
+}
+
+impl Drop for QueryStream {
+    fn drop(&mut self) {
+        if let Source::Member(node, ReadQuery { id, .. }) = self.source {
+            // No task can be spawned here, because the runtime may be shutting down.
+            self.server.archive.queries.abandoned.borrow_mut().push((node, id));
+            self.server.archive.changed.notify_waiters();
+        }
+    }
+}
+
+/// Tells the members of the forwarded queries that have ended here.
+pub(super) async fn cancel_abandoned(server: Rc<Server>) {
+    loop {
+        for (node, id) in server.archive.queries.abandoned.take() {
+            let server = server.clone();
+            spawn_local(async move { server.cluster.call_one(node, &CancelQuery(id), CALL_TIMEOUT).await });
+        }
+        server.archive.wait(super::TICK).await;
+    }
+}

@@ -1,0 +1,154 @@
+//! Fetches the readings that other members have, and this holder lacks.
+
+use super::calls::{FetchInventory, FetchRows, decode_page};
+use super::{TICK, holders, now_ms};
+use crate::admin_api::state::Server;
+use broker_core::ids::NodeId;
+use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, GapReason, LATEST_MS};
+use quorate_recorder::archive::{Digest, HOUR_MS, Inventory, RowPage};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The interval of the comparisons without an open gap.
+const INTERVAL: Duration = Duration::from_secs(30);
+/// The interval while a gap is open.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The readings of an hour that has ended more recently may still be in flight.
+const SETTLE_MS: i64 = 10 * 60_000;
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+struct Repair {
+    /// The version of the gaps that `compared` refers to.
+    gap_version: Option<u64>,
+    /// The members from which this copy has fetched all hours since its last new gap.
+    compared: BTreeSet<NodeId>,
+    /// The digests of fetched hours that still differ, because this copy has more rows or refuses some.
+    fetched: BTreeMap<(NodeId, i64), Digest>,
+}
+
+pub(super) async fn run(server: Rc<Server>) {
+    let (archive, mut repair, mut last_round) = (&server.archive, Repair::default(), Instant::now());
+    loop {
+        archive.wait(TICK).await;
+        let Some(policy) = server.holder_policy().filter(|_| archive.barriers.lag().is_some()) else {
+            repair = Repair::default();
+            continue;
+        };
+        let summary = archive.copy.state().summary.clone();
+        // Until all filters are in effect, the start of one cannot be told from a gap.
+        let is_settled = policy.filters.iter().all(|filter| filter.since_ms.is_some());
+        if summary.is_over_budget || !is_settled {
+            continue;
+        }
+        let has_open_gap = summary.gaps.iter().any(|gap| !gap.is_final);
+        let is_new = repair.gap_version != Some(summary.gap_version);
+        if is_new {
+            repair = Repair { gap_version: Some(summary.gap_version), ..Repair::default() };
+        }
+        if has_open_gap && (is_new || last_round.elapsed() >= RETRY_INTERVAL)
+            || last_round.elapsed() >= INTERVAL
+        {
+            let error = repair.round(&server, &policy, has_open_gap).await.err();
+            archive.observations.borrow_mut().repair_error = error;
+            last_round = Instant::now();
+        }
+    }
+}
+
+impl Repair {
+    /// Compares this copy with each member. Fails if a holder could not be compared.
+    async fn round(
+        &mut self,
+        server: &Server,
+        policy: &ArchivePolicy,
+        has_open_gap: bool,
+    ) -> Result<(), String> {
+        let (own, mut result, mut differing) = (server.cluster.own_id(), Ok(()), Vec::new());
+        // A former holder may have the only other copy.
+        let members: BTreeSet<NodeId> = holders(policy).chain(server.cluster.connected_peers()).collect();
+        for member in members.into_iter().filter(|member| *member != own) {
+            let is_open = server.archive.copy.state().summary.gaps.iter().any(|gap| !gap.is_final);
+            let (is_whole, is_holder) =
+                (is_open && !self.compared.contains(&member), policy.holders.contains(&member.0));
+            match self.compare(server, member, is_whole).await {
+                Ok(is_equal) => differing.extend((!is_equal && is_holder).then_some(member)),
+                Err(error) if is_holder => result = Err(format!("node {member}: {error}")),
+                Err(_) => {}
+            }
+        }
+        server.archive.observations.borrow_mut().differing = differing;
+        if has_open_gap && holders(policy).all(|holder| holder == own || self.compared.contains(&holder)) {
+            self.reconcile(server, None).await?;
+        }
+        result
+    }
+
+    /// Fetches the differing hours: all if `is_whole`, and otherwise the settled ones. Returns whether the settled
+    /// hours are then equal.
+    async fn compare(&mut self, server: &Server, member: NodeId, is_whole: bool) -> Result<bool, String> {
+        let settled_hours = (now_ms() - SETTLE_MS) / HOUR_MS;
+        let settled = |inventory: &Inventory| {
+            let hours =
+                inventory.hours.range(..settled_hours).map(|(hour, digest)| (*hour, *digest)).collect();
+            Inventory { hours, ..Inventory::default() }.total()
+        };
+        let own = server.write_archive(move |store| Ok(store.inventory(true))).await?;
+        let request = FetchInventory { unless_settled: (!is_whole).then(|| (settled_hours, settled(&own))) };
+        let theirs = server.cluster.call_one(member, &request, CALL_TIMEOUT).await?;
+        let own = match theirs.inventory.hours.is_empty() {
+            true => own,
+            false => server.write_archive(|store| store.merge().map(|()| store.inventory(true))).await?,
+        };
+        let is_known = |hour, digest| {
+            own.hours.get(&hour) == Some(&digest) || self.fetched.get(&(member, hour)) == Some(&digest)
+        };
+        for mut range in theirs.inventory.ranges(is_known) {
+            loop {
+                let page = server.cluster.call_one(member, &FetchRows(range.clone()), CALL_TIMEOUT).await?;
+                let insert = move |store: &mut quorate_recorder::archive::Store| {
+                    let RowPage { rows, next } = decode_page(&page)?;
+                    store.insert(&rows, false).map(|_| next)
+                };
+                range.after = server.write_archive(insert).await?;
+                if range.after.is_none() {
+                    break;
+                }
+            }
+        }
+        let own = server.write_archive(|store| Ok(store.inventory(true))).await?;
+        self.fetched.retain(|(other, _), _| *other != member);
+        let differing =
+            theirs.inventory.hours.iter().filter(|(hour, digest)| own.hours.get(hour) != Some(digest));
+        self.fetched.extend(differing.map(|(hour, digest)| ((member, *hour), *digest)));
+
+        let is_equal = theirs.is_settled_equal || settled(&own) == settled(&theirs.inventory);
+        let mut gaps = theirs.inventory.gaps;
+        let unsettled = ArchiveGap {
+            from_ms: settled_hours * HOUR_MS,
+            to_ms: LATEST_MS,
+            reason: GapReason::NoCopy,
+            is_final: false,
+        };
+        gaps.extend((!is_whole).then_some(unsettled));
+        // An open gap needs a whole comparison, because its readings can have any arrival time.
+        if is_whole || own.gaps.iter().all(|gap| gap.is_final) {
+            self.reconcile(server, Some(gaps)).await?;
+        }
+        self.compared.extend((is_whole && theirs.has_passed_barrier).then_some(member));
+        Ok(is_equal || !theirs.is_complete)
+    }
+
+    /// Intersects the gaps with `theirs`, or else makes them final. A newer gap needs another round.
+    async fn reconcile(&self, server: &Server, theirs: Option<Vec<ArchiveGap>>) -> Result<(), String> {
+        let gap_version = self.gap_version;
+        server
+            .write_archive(move |store| match Some(store.gap_version()) == gap_version {
+                true => store.reconcile(theirs.as_deref(), theirs.is_none()),
+                false => Ok(()),
+            })
+            .await
+    }
+}

@@ -1,0 +1,111 @@
+//! Chooses the copy that answers a query, and finds out what its answer may lack.
+
+use super::barrier;
+use super::calls::await_purge;
+use super::health::is_unresolved;
+use crate::admin_api::state::Server;
+use broker_core::ids::NodeId;
+use quorate_common::admin_types::v1::archive::{ArchiveGap, GapReason};
+use quorate_recorder::archive::{Store, cause};
+use quorate_recorder::export::{TimeRange, describe_utc};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The time limit for the barrier of this node's own copy, before the others are asked.
+const OWN_TIMEOUT: Duration = Duration::from_secs(3);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(8);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Makes a holder's copy current for a query of this period.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Prepare {
+    since_ms: i64,
+    until_ms: i64,
+}
+
+/// The ability of one copy to answer a query. A better copy is less.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Readiness {
+    has_lack: bool,
+    /// The length of the open gaps in the period.
+    open_ms: i64,
+    /// The readings that the answer may lack, beyond the gaps that it reports.
+    lack: Option<String>,
+}
+
+impl Prepare {
+    pub(super) async fn run(self, server: &Server) -> Result<Option<Readiness>, String> {
+        self.within(server, BARRIER_TIMEOUT).await
+    }
+
+    async fn within(self, server: &Server, limit: Duration) -> Result<Option<Readiness>, String> {
+        if server.holder_policy().is_none() {
+            return Ok(None);
+        }
+        let passed = barrier::pass(server, limit).await;
+        if !await_purge(server, PURGE_TIMEOUT).await? {
+            return Err("the copy is deleting readings".to_owned());
+        }
+        let merge = |store: &mut Store| store.merge().map(|()| (store.inventory(true), store.is_attached()));
+        let (inventory, is_attached) = server.write_archive(merge).await?;
+        let passed =
+            passed.and(if is_attached { Ok(()) } else { Err("the file has been reopened".to_owned()) });
+        let overlap_ms = |gap: &&ArchiveGap| gap.overlap_ms(self.since_ms, self.until_ms);
+        let open =
+            Vec::from_iter(inventory.gaps.iter().filter(|gap| is_unresolved(gap) && overlap_ms(gap) > 0));
+        // A copy beyond its budget cannot fill its gaps, so they are reported like final ones.
+        let unfilled = open.iter().find(|gap| gap.reason != GapReason::DiskBudget);
+        let lack = match (passed, unfilled) {
+            (_, Some(gap)) => {
+                Some(format!("the copy is still fetching history, because {}", cause(gap.reason)))
+            }
+            (Err(why), None) if inventory.synced_ms == 0 => {
+                Some(format!("any reading may be missing, because {why}"))
+            }
+            (Err(why), None) => Some(format!(
+                "readings after {} may be missing, because {why}",
+                describe_utc(inventory.synced_ms)
+            )),
+            (Ok(()), None) => None,
+        };
+        // A copy that has never passed a barrier vouches for nothing.
+        let open_ms = if inventory.synced_ms == 0 && lack.is_some() {
+            i64::MAX
+        } else {
+            open.iter().map(overlap_ms).sum()
+        };
+        Ok(Some(Readiness { has_lack: lack.is_some(), open_ms, lack }))
+    }
+}
+
+/// The copy that answers a query.
+pub(in crate::admin_api) struct Choice {
+    pub(in crate::admin_api) node: NodeId,
+    /// The readings that the answer may lack, beyond the gaps that it reports.
+    pub(in crate::admin_api) lack: Option<String>,
+}
+
+/// Prepares this node's copy if that is complete in `range`, and otherwise the best one.
+///
+/// # Errors
+/// If no copy responds.
+pub(in crate::admin_api) async fn choose(server: &Server, range: TimeRange) -> Result<Choice, String> {
+    let (own, prepare) =
+        (server.cluster.own_id(), Prepare { since_ms: range.since_ms, until_ms: range.until_ms });
+    if let Ok(Some(Readiness { has_lack: false, open_ms: 0, .. })) = prepare.within(server, OWN_TIMEOUT).await
+    {
+        return Ok(Choice { node: own, lack: None });
+    }
+    let (mut ready, mut errors) = (Vec::new(), Vec::new());
+    for (node, response) in server.cluster.call_all_within(&prepare, CALL_TIMEOUT).await {
+        match response {
+            Ok(readiness) => ready.extend(readiness.map(|readiness| (readiness, node != own, node))),
+            Err(error) => errors.push(format!("node {node}: {error}")),
+        }
+    }
+    let best = ready.into_iter().min().map(|(readiness, _, node)| Choice { node, lack: readiness.lack });
+    best.ok_or_else(|| {
+        format!("no copy of the archive can answer ({}); see `quorate archive`", errors.join("; "))
+    })
+}

@@ -1,0 +1,27 @@
+//! The routes of the archive.
+
+pub(in crate::admin_api::v1) mod policy;
+pub(in crate::admin_api::v1) mod readings;
+pub(in crate::admin_api::v1) mod transfer;
+
+use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::error::ApiError;
+use hyper::StatusCode;
+use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use std::rc::Rc;
+
+/// Fails if the cluster cannot keep an archive.
+fn check_supported(call: &Call) -> Result<(), ApiError> {
+    call.server
+        .archive_obstacle()
+        .map_or(Ok(()), |obstacle| Err(ApiError::new(StatusCode::CONFLICT, obstacle)))
+}
+
+fn current_policy(call: &Call) -> Result<Rc<ArchivePolicy>, ApiError> {
+    check_supported(call)?;
+    call.server.archive_policy().ok_or_else(no_archive)
+}
+
+fn no_archive() -> ApiError {
+    ApiError::not_found("the cluster has no archive; start one with `quorate archive add FILTER`")
+}

@@ -1,0 +1,170 @@
+//! The routes that read the archive, with the rights of the caller.
+
+use super::current_policy;
+use crate::admin_api::archive::queries::{Chunk, Query, QueryFailure, QueryKind, QueryStream};
+use crate::admin_api::archive::{now_ms, routing};
+use crate::admin_api::v1::body::{Download, Json};
+use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::repeated::Repeated;
+use broker_core::TopicName;
+use broker_core::auth::Action;
+use futures_util::stream;
+use http_body_util::StreamBody;
+use hyper::StatusCode;
+use hyper::body::Frame;
+use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use quorate_common::admin_types::to_json;
+use quorate_common::admin_types::v1::archive::{
+    ArchivedTopics, ArchivedTopicsQuery, ExportFormat, ExportQuery, Plot, PlotQuery, ReadingSelection,
+    WARNINGS_TRAILER,
+};
+use quorate_common::escape::plain;
+use serde::de::DeserializeOwned;
+use std::io;
+use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The size of the warnings that fit into a trailer, which clients limit to 16 KiB.
+const WARNING_BYTES_MAX: usize = 14 << 10;
+
+pub(in crate::admin_api::v1) async fn export(
+    call: Call,
+    Repeated(mut query): Repeated<ExportQuery>,
+    (): (),
+) -> Result<Download, ApiError> {
+    repair_filters(&mut query.selection)?;
+    let media_type = match query.format {
+        ExportFormat::Csv => "text/csv; charset=utf-8",
+        ExportFormat::Json => "application/json",
+        ExportFormat::Jsonl => "application/x-ndjson",
+    };
+    let is_partial = query.selection.partial;
+    download(media_type, start(&call, QueryKind::Export(query), is_partial).await?).await
+}
+
+pub(in crate::admin_api::v1) async fn database(
+    call: Call,
+    Repeated(mut selection): Repeated<ReadingSelection>,
+    (): (),
+) -> Result<Download, ApiError> {
+    repair_filters(&mut selection)?;
+    let is_partial = selection.partial;
+    download("application/vnd.sqlite3", start(&call, QueryKind::Database(selection), is_partial).await?).await
+}
+
+pub(in crate::admin_api::v1) async fn plot(
+    call: Call,
+    query: PlotQuery,
+    (): (),
+) -> Result<Json<Plot>, ApiError> {
+    let topic = TopicName::parse(query.topic.as_str().into())
+        .map_err(|error| ApiError::bad_request(format!("`topic` is invalid: {error}")))?;
+    if !call.permissions.allows(Action::Subscribe, &topic) {
+        let why = "the access rules do not allow this user to subscribe to the topic";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+    }
+    let (stream, lack) = start(&call, QueryKind::Plot(query), true).await?;
+    let mut plot: Plot = collect(stream).await?;
+    plot.warnings.extend(lack);
+    Ok(Json(plot))
+}
+
+pub(in crate::admin_api::v1) async fn topics(
+    call: Call,
+    query: ArchivedTopicsQuery,
+    (): (),
+) -> Result<Json<ArchivedTopics>, ApiError> {
+    collect(start(&call, QueryKind::Topics(query), true).await?.0).await.map(Json)
+}
+
+/// Undoes or reports the damage that a URL does to wildcards that were not encoded.
+fn repair_filters(selection: &mut ReadingSelection) -> Result<(), ApiError> {
+    for filter in selection.filter.iter_mut().chain(&mut selection.except).filter(|_| !selection.verbatim) {
+        if filter.is_empty() || filter.ends_with('/') {
+            return Err(ApiError::bad_request("a filter seems to be cut off; in a URL, write # as %23"));
+        }
+        *filter =
+            Vec::from_iter(filter.split('/').map(|level| if level == " " { "+" } else { level })).join("/");
+    }
+    Ok(())
+}
+
+/// Starts a query at the best copy. Also returns what the answer may lack, which it may only if it `is_partial`.
+async fn start(
+    call: &Call,
+    kind: QueryKind,
+    is_partial: bool,
+) -> Result<(QueryStream, Option<String>), ApiError> {
+    current_policy(call)?;
+    let query = Query::new(kind, &call.permissions, UNIX_EPOCH + Duration::from_millis(now_ms() as u64));
+    let range = query.request(PathBuf::new()).map_err(ApiError::bad_request)?.range;
+    let choice = routing::choose(&call.server, range).await.map_err(ApiError::unavailable)?;
+    if let Some(lack) = choice.lack.as_ref().filter(|_| !is_partial) {
+        return Err(ApiError::unavailable(format!(
+            "{lack}; try again later, or accept that with `partial=true` (for `quorate export`: --partial)"
+        )));
+    }
+    match QueryStream::start(call.server.clone(), choice.node, query).await {
+        Ok(stream) => Ok((stream, choice.lack)),
+        Err(QueryFailure::Busy(message)) => Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message)),
+        Err(QueryFailure::Unavailable(message)) => Err(ApiError::unavailable(message)),
+    }
+}
+
+async fn collect<T: DeserializeOwned>(mut stream: QueryStream) -> Result<T, ApiError> {
+    let mut json = Vec::new();
+    loop {
+        match stream.next().await {
+            Chunk::Data(bytes) => json.extend_from_slice(&bytes),
+            Chunk::End(_) => {
+                return serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()));
+            }
+            Chunk::Failed(error) => return Err(ApiError::unavailable(error)),
+        }
+    }
+}
+
+/// Streams the output. The first chunk precedes the response, so that an early failure gets its status and message.
+async fn download(
+    media_type: &'static str,
+    (mut stream, lack): (QueryStream, Option<String>),
+) -> Result<Download, ApiError> {
+    let first = match stream.next().await {
+        Chunk::Failed(error) => return Err(ApiError::unavailable(error)),
+        chunk => chunk,
+    };
+    let frames = stream::unfold(Some((stream, Some(first), lack)), async |state| {
+        let (mut stream, first, lack) = state?;
+        Some(match if let Some(chunk) = first { chunk } else { stream.next().await } {
+            Chunk::Data(bytes) => (Ok(Frame::data(bytes)), Some((stream, None, lack))),
+            Chunk::End(warnings) => {
+                (Ok(Frame::trailers(trailer(lack.into_iter().chain(warnings).collect()))), None)
+            }
+            Chunk::Failed(error) => {
+                tracing::warn!(name: "download_failed", target: "storage", "a download was aborted: {}", plain(&error));
+                (Err(io::Error::other(error)), None)
+            }
+        })
+    });
+    Ok(Download(media_type, Box::pin(StreamBody::new(frames))))
+}
+
+fn trailer(mut warnings: Vec<String>) -> HeaderMap {
+    const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
+    let encode = |json: &serde_json::Value| utf8_percent_encode(&json.to_string(), ENCODED).to_string();
+    let (count, mut bytes) = (warnings.len(), 0);
+    warnings.retain(|warning| {
+        bytes += encode(&warning.as_str().into()).len() + 1;
+        bytes <= WARNING_BYTES_MAX
+    });
+    if warnings.len() < count {
+        warnings.push(format!(
+            "{} further warnings are omitted; export a shorter period",
+            count - warnings.len()
+        ));
+    }
+    let value = HeaderValue::from_str(&encode(&to_json(&warnings))).expect("the text is printable ASCII");
+    HeaderMap::from_iter([(HeaderName::from_static(WARNINGS_TRAILER), value)])
+}

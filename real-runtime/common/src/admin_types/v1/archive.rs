@@ -1,0 +1,324 @@
+//! The archive: its policy, the state of its copies, and its queries. All times are Unix milliseconds.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The end of the year 9999, which stands for a period without an end.
+pub const LATEST_MS: i64 = 253_402_300_799_999;
+/// The HTTP trailer with the warnings of a download: a JSON array of strings, percent-encoded.
+pub const WARNINGS_TRAILER: &str = "quorate-warnings";
+
+/// The replicated setting of the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ArchivePolicy {
+    /// A random name of the data set, which is part of its file names.
+    pub id: String,
+    /// The members that keep a copy.
+    pub holders: Vec<u32>,
+    /// The topics that are being archived.
+    pub filters: Vec<ArchiveFilter>,
+    /// The latest filters that were removed.
+    pub removed_filters: Vec<String>,
+    /// The readings that no copy may have.
+    pub deletions: Vec<Deletion>,
+    /// When the first filter took effect.
+    pub started_ms: Option<i64>,
+    /// The time from which the ages of readings are measured.
+    pub retention_ms: i64,
+}
+
+/// A filter of the archive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveFilter {
+    /// The topic filter.
+    pub filter: String,
+    /// The age in seconds at which readings are deleted. Null keeps them for ever.
+    pub keep_s: Option<u32>,
+    /// When the filter was requested.
+    pub added_ms: i64,
+    /// When the reachable holders had subscribed. Null until then.
+    pub since_ms: Option<i64>,
+}
+
+/// The request to add a filter, or to change its retention.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewArchiveFilter {
+    /// The topic filter.
+    pub filter: String,
+    /// The age in seconds at which readings are deleted. By default, they are kept for ever.
+    pub keep_s: Option<u32>,
+}
+
+/// Names a filter of the archive.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ArchiveFilterName {
+    /// The topic filter.
+    pub filter: String,
+}
+
+/// Deleted readings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Deletion {
+    /// Their topic filter.
+    pub filter: String,
+    /// The first arrival time.
+    pub since_ms: i64,
+    /// The end of the arrival times, which is excluded.
+    pub until_ms: i64,
+}
+
+/// A period whose readings can be missing. It includes both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveGap {
+    /// The start.
+    pub from_ms: i64,
+    /// The end.
+    pub to_ms: i64,
+    /// The cause.
+    pub reason: GapReason,
+    /// Whether no other copy has the readings either.
+    pub is_final: bool,
+}
+
+/// The cause of a gap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum GapReason {
+    /// The archive or a filter was not in effect yet. Nothing is missing, so such a gap is not reported.
+    Starting,
+    /// The copy did not exist.
+    NoCopy,
+    /// The copy had not subscribed to a new filter.
+    NotSubscribed,
+    /// The copy's session and its queue were deleted.
+    SessionLost,
+    /// An older state was put back.
+    Restored,
+    /// The copy's queue was full.
+    QueueFull,
+    /// The copy had reached its disk budget.
+    DiskBudget,
+    /// The file was damaged.
+    Damaged,
+}
+
+impl ArchiveGap {
+    /// The length of the part that lies in the period from `since_ms` to before `until_ms`.
+    pub fn overlap_ms(&self, since_ms: i64, until_ms: i64) -> i64 {
+        (self.to_ms + 1).min(until_ms).saturating_sub(self.from_ms.max(since_ms)).max(0)
+    }
+}
+
+/// The state of one member's copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct CopyStatus {
+    /// Why the copy may lack readings that another one has. Null if the copy is complete.
+    pub problem: Option<String>,
+    /// The number of readings.
+    pub readings: u64,
+    /// The size of the file.
+    pub bytes: u64,
+    /// The size at which recording stops.
+    pub budget_bytes: u64,
+    /// The days until the budget is spent. Null if retention prevents that, or if too little is known.
+    pub days_left: Option<u64>,
+    /// The start of the first hour with a reading.
+    pub first_ms: Option<i64>,
+    /// The latest 100 gaps.
+    pub gaps: Vec<ArchiveGap>,
+    /// The time of each current subscription.
+    pub subscribed_ms: BTreeMap<String, i64>,
+}
+
+/// One member's copy.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveCopy {
+    /// The member.
+    pub node: u32,
+    /// Null if the member does not respond.
+    pub status: Option<CopyStatus>,
+}
+
+/// The archive of a cluster.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveStatus {
+    /// Null if the cluster has no archive.
+    pub policy: Option<ArchivePolicy>,
+    /// The copies of the holders.
+    pub copies: Vec<ArchiveCopy>,
+}
+
+/// The file format of an export.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum ExportFormat {
+    /// Comma-separated values.
+    #[default]
+    Csv,
+    /// One JSON array.
+    Json,
+    /// One JSON object on each line.
+    Jsonl,
+}
+
+/// Selects readings.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ReadingSelection {
+    /// A topic filter, with `#` written as `%23`. It can be repeated. By default, all topics.
+    pub filter: Vec<String>,
+    /// Leaves out the topics of this filter. It can be repeated.
+    pub except: Vec<String>,
+    /// The start: an age such as `1d`, `today`, `yesterday`, `2027-01-31` or `2027-01-31T08:00:00Z`.
+    pub since: Option<String>,
+    /// The end, which is excluded.
+    pub until: Option<String>,
+    /// The zone of all times: a name such as `Europe/Berlin`, or an offset. By default, UTC.
+    pub time_zone: Option<String>,
+    /// Answers even if no copy can confirm that it has all selected readings.
+    pub partial: bool,
+    /// Takes the filters exactly as given. Otherwise a level that is one space means `+`, and a filter that seems to
+    /// have lost its `#` is refused.
+    pub verbatim: bool,
+}
+
+/// The options of `quorate export`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ExportQuery {
+    #[serde(flatten)]
+    pub selection: ReadingSelection,
+    /// The JSON fields that become columns, separated by commas.
+    pub fields: Vec<String>,
+    /// Adds a column for every JSON field.
+    pub all_fields: bool,
+    /// Like `all_fields`, with further columns for the elements of arrays.
+    pub expand_arrays: bool,
+    /// Reads text such as `21,5` as a number.
+    pub read_decimal_commas: bool,
+    /// The fields whose text is not converted, separated by commas.
+    pub keep_text: Vec<String>,
+    /// Adds the columns `qos`, `retain` and `properties`.
+    pub properties: bool,
+    /// The file format.
+    pub format: ExportFormat,
+    /// Keeps payloads and text exactly as received.
+    pub raw: bool,
+    /// Writes CSV for a spreadsheet.
+    pub excel: bool,
+    /// Writes CSV with semicolons and decimal commas.
+    pub semicolon: bool,
+    /// Escapes the control characters in CSV, for a terminal.
+    pub terminal: bool,
+}
+
+/// The request for a plot.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PlotQuery {
+    /// The topic.
+    pub topic: String,
+    /// A JSON field, or the empty string for the whole payload. Without it, the response only lists the fields.
+    pub field: Option<String>,
+    /// The start, as for an export. By default, the first reading.
+    pub since: Option<String>,
+    /// The end, which is excluded. By default, just after the last reading.
+    pub until: Option<String>,
+    /// The number of equal steps, up to 4,000. By default, 1,000.
+    pub steps: Option<u16>,
+}
+
+/// One number of a topic over time.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Plot {
+    /// The start of the first step.
+    pub since_ms: i64,
+    /// The end of the range.
+    pub until_ms: i64,
+    /// The length of a step.
+    pub step_ms: i64,
+    /// The numeric fields of the last readings in the range, in the order of the payload.
+    pub fields: Vec<String>,
+    /// One point for each step that has a number.
+    pub points: Vec<PlotPoint>,
+    /// The gaps in the range.
+    pub gaps: Vec<ArchiveGap>,
+    /// Why readings can be missing outside the gaps, or are not plotted.
+    pub warnings: Vec<String>,
+}
+
+/// The readings of one step.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct PlotPoint {
+    /// The arrival of the first reading.
+    pub time_ms: i64,
+    /// The lowest value.
+    pub min: f64,
+    /// The highest value.
+    pub max: f64,
+    /// The mean.
+    pub mean: f64,
+    /// The number of values.
+    pub count: u64,
+}
+
+/// The request for the archived topics.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ArchivedTopicsQuery {
+    /// Lists only the topics that contain this text.
+    pub search: String,
+}
+
+/// The archived topics that the caller may read.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ArchivedTopics {
+    /// The first 1,000 topics, sorted by name.
+    pub topics: Vec<String>,
+    /// The number of all such topics.
+    pub total: u64,
+}
+
+/// The result of an import.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Imported {
+    /// The readings that were new.
+    pub added: u64,
+    /// The readings that the archive already had.
+    pub known: u64,
+    /// The readings that retention or a deletion excludes.
+    pub excluded: u64,
+}
+
+/// The result of one step of an import.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportedPage {
+    /// The counts of the copy that has lacked the fewest readings.
+    pub counts: Imported,
+    /// The holders that have stored the readings.
+    pub nodes: Vec<u32>,
+}
+
+/// The end of the import of a whole copy.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ImportCoverageRequest {
+    /// The holders that have stored all its readings.
+    pub nodes: Vec<u32>,
+    /// The periods that it lacks.
+    pub gaps: Vec<ArchiveGap>,
+}
+
+impl std::ops::AddAssign for Imported {
+    fn add_assign(&mut self, other: Imported) {
+        self.added += other.added;
+        self.known += other.known;
+        self.excluded += other.excluded;
+    }
+}

@@ -1,0 +1,47 @@
+//! The replicated policy of the archive.
+
+use super::Entry;
+use super::stored::{decode, encode};
+use broker_core::internal::admin::Settings;
+use bytes::Bytes;
+use quorate_common::admin_types::v1::archive::ArchivePolicy;
+
+pub(super) const KEY: &str = "archive";
+
+/// The policy, if the cluster has an archive.
+pub fn policy(settings: &Settings) -> Option<ArchivePolicy> {
+    decode(KEY, settings.get(KEY)?)
+}
+
+/// The policy among the settings of a backup.
+pub fn policy_in(entries: &[(String, Bytes)]) -> Option<ArchivePolicy> {
+    decode(KEY, &entries.iter().find(|(key, _)| key == KEY)?.1)
+}
+
+pub fn entry(policy: &ArchivePolicy) -> Entry {
+    (KEY.to_owned(), Some(encode(policy)))
+}
+
+/// The entry that restores a backup's policy. A target that has an archive keeps its data set, and gains the
+/// backup's filters and deletions.
+pub(super) fn restored(settings: &Settings, backup: &Bytes) -> Option<Entry> {
+    let backup: ArchivePolicy = decode(KEY, backup)?;
+    let Some(mut policy) = policy(settings).filter(|own| own.id != backup.id) else {
+        return settings.get(KEY).is_none().then(|| entry(&backup));
+    };
+    for filter in backup.filters {
+        policy.removed_filters.retain(|removed| *removed != filter.filter);
+        match policy.filters.iter_mut().find(|own| own.filter == filter.filter) {
+            Some(own) => own.keep_s = filter.keep_s,
+            None => policy.filters.push(filter),
+        }
+    }
+    for deletion in backup.deletions {
+        if !policy.deletions.contains(&deletion) {
+            policy.deletions.push(deletion);
+        }
+    }
+    // A later time would at once delete readings that the backup's retention had still kept.
+    policy.retention_ms = policy.retention_ms.min(backup.retention_ms);
+    Some(entry(&policy))
+}

@@ -1,0 +1,54 @@
+//! The errors of an archive's file.
+
+use rusqlite::ErrorCode;
+use std::io;
+
+/// Why an archive's file cannot be used. The message follows the file's name and a colon.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// The file is not in the state in which it was written.
+    #[error("the file is damaged ({0})")]
+    Damaged(String),
+    /// The file was deleted or replaced while it was open.
+    #[error("the file was moved, replaced or deleted")]
+    Moved,
+    /// The file has reached its disk budget.
+    #[error("the archive has reached its disk budget; see `quorate archive`")]
+    OverBudget,
+    /// Any other problem, with its remedy.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<rusqlite::Error> for ArchiveError {
+    fn from(error: rusqlite::Error) -> Self {
+        use rusqlite::Error::{
+            FromSqlConversionFailure, IntegralValueOutOfRange, InvalidColumnType, Utf8Error,
+        };
+        let has_wrong_type = matches!(
+            error,
+            FromSqlConversionFailure(..)
+                | IntegralValueOutOfRange(..)
+                | InvalidColumnType(..)
+                | Utf8Error(..)
+        );
+        let remedy = match error.sqlite_error_code() {
+            // `Unknown` is a statement that does not fit the schema.
+            Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown) => {
+                return ArchiveError::Damaged(error.to_string());
+            }
+            _ if has_wrong_type => return ArchiveError::Damaged(error.to_string()),
+            Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
+                "close the program that locks the file"
+            }
+            _ => "check the permissions, the disk and its free space",
+        };
+        ArchiveError::Other(format!("{error}; {remedy}"))
+    }
+}
+
+impl From<io::Error> for ArchiveError {
+    fn from(error: io::Error) -> Self {
+        ArchiveError::Other(format!("{error}; check the path, its permissions and the free space"))
+    }
+}

@@ -1,0 +1,75 @@
+//! Deletes the rows that the policy excludes, in small transactions.
+
+use super::error::ArchiveError;
+use super::inventory::{Digest, HOUR_MS};
+use super::store::{Store, fingerprint};
+use rusqlite::OptionalExtension as _;
+use std::ops::Range;
+
+/// The number of rows and topics that one transaction visits.
+const STEP_WORK: usize = 8_192;
+
+impl Store {
+    /// Deletes some excluded rows, and returns whether more may remain.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn purge_step(&mut self) -> Result<bool, ArchiveError> {
+        let Some(mut from) = self.purge_from else { return Ok(false) };
+        self.merge()?;
+        self.write(|store| {
+            let mut work = STEP_WORK;
+            while work > 0 {
+                let next = "SELECT id, name FROM topics WHERE id >= ? ORDER BY id LIMIT 1";
+                let next = store
+                    .connection
+                    .prepare_cached(next)?
+                    .query_row([from], |row| row.try_into())
+                    .optional()?;
+                let Some((topic, name)): Option<(i64, String)> = next else {
+                    (store.purge_from, store.state.purged) = (None, fingerprint(&store.policy.deletions));
+                    break;
+                };
+                for range in store.exclusions.of(&name) {
+                    work -= store.delete_first(topic, range, work)?;
+                }
+                if work > 0 {
+                    store.remove_if_empty(topic, &name)?;
+                    (from, work) = (topic + 1, work - 1);
+                }
+                store.purge_from = Some(from);
+            }
+            // Each step of this statement returns one free page to the file system.
+            let mut vacuum = store.connection.prepare("PRAGMA incremental_vacuum")?;
+            Ok(vacuum.query_map([], |_| Ok(()))?.try_for_each(|step| step)?)
+        })?;
+        Ok(self.purge_from.is_some())
+    }
+
+    /// Deletes up to `count` rows from the start of `range`, and returns their number.
+    fn delete_first(&mut self, topic: i64, range: Range<i64>, count: usize) -> rusqlite::Result<usize> {
+        let mut first = self.connection.prepare_cached(
+            "SELECT arrived_ms, id, checksum FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?
+             ORDER BY arrived_ms, id LIMIT ?",
+        )?;
+        let rows = first.query_map([topic, range.start, range.end, count as i64], |row| row.try_into())?;
+        let rows: Vec<(i64, i64, i64)> = rows.collect::<Result<_, _>>()?;
+        let Some(&(last_ms, last_id, _)) = rows.last() else { return Ok(0) };
+        for (arrived_ms, _, checksum) in &rows {
+            self.changed_hours.entry(arrived_ms / HOUR_MS).or_default().add(Digest(-1, -checksum));
+        }
+        let delete =
+            "DELETE FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND (arrived_ms, id) <= (?, ?)";
+        self.connection.prepare_cached(delete)?.execute([topic, range.start, last_ms, last_id])?;
+        Ok(rows.len())
+    }
+
+    fn remove_if_empty(&mut self, topic: i64, name: &str) -> rusqlite::Result<()> {
+        let delete =
+            "DELETE FROM topics WHERE id = ?1 AND NOT EXISTS (SELECT 1 FROM messages WHERE topic_id = ?1)";
+        if self.connection.prepare_cached(delete)?.execute([topic])? > 0 {
+            self.forget_topic(name);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,149 @@
+//! Stores the deliveries of a copy's queue, and notices the ones that the copy has missed.
+
+use super::error::ArchiveError;
+use super::row::Row;
+use super::store::Store;
+use crate::record::Gap;
+use broker_core::internal::annotation::GAP_TOPIC;
+use broker_core::internal::archive::{ArchiveDelivery, BARRIER_TOPIC};
+use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy, GapReason};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The staged rows are merged at this size.
+const STAGED_BYTES_MAX: usize = 4 << 20;
+
+/// An event of the connection that feeds a copy.
+#[derive(Debug)]
+pub enum QueueEvent {
+    /// The connection has its session. This is the first event of each connection.
+    Attached {
+        /// The session's ID.
+        session: u64,
+        /// Whether the session has existed before.
+        is_present: bool,
+    },
+    /// The session now has exactly these subscriptions.
+    Subscribed(Vec<ArchiveFilter>),
+    /// The next message of a shard's queue.
+    Delivery(Box<ArchiveDelivery>),
+    /// The copy has passed a barrier that began at this time.
+    Synced(i64),
+}
+
+/// The knowledge of a file about the queue that feeds it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct QueueState {
+    /// The session whose subscriptions and positions follow. `None` until it has subscribed.
+    session: Option<u64>,
+    /// For each filter, the time of its request and the time of the subscription.
+    subscriptions: BTreeMap<String, (i64, i64)>,
+    /// The next position of each shard's queue.
+    positions: BTreeMap<u16, u64>,
+    /// The arrival of the last reading, while readings exceed the budget.
+    discarded_ms: Option<i64>,
+    #[serde(skip)]
+    attached: u64,
+}
+
+impl QueueState {
+    pub(super) fn is_discarding(&self) -> bool {
+        self.discarded_ms.is_some()
+    }
+
+    /// The time of the subscription to each filter of `policy` that has one.
+    pub(super) fn subscribed_ms(&self, policy: &ArchivePolicy) -> BTreeMap<String, i64> {
+        policy.filters.iter().filter_map(|it| Some((it.filter.clone(), self.subscribed_at(it)?))).collect()
+    }
+
+    fn subscribed_at(&self, filter: &ArchiveFilter) -> Option<i64> {
+        let (added_ms, at_ms) = self.subscriptions.get(&filter.filter)?;
+        (*added_ms == filter.added_ms).then_some(*at_ms)
+    }
+}
+
+impl Store {
+    /// Stores `events` durably. Beyond the budget, it stores a gap in place of the readings.
+    ///
+    /// # Errors
+    /// If the file cannot be written, or was opened after the connection began.
+    pub fn record(&mut self, events: Vec<QueueEvent>, now_ms: i64) -> Result<(), ArchiveError> {
+        if !self.is_attached && !matches!(events.first(), Some(QueueEvent::Attached { .. })) {
+            return Err(ArchiveError::Moved);
+        }
+        self.write(|store| events.into_iter().try_for_each(|event| store.apply(event, now_ms)))?;
+        // The caller acknowledges the readings, so they must be in the file that a restart opens.
+        self.check_in_place()?;
+        if self.staged.1 >= STAGED_BYTES_MAX { self.merge() } else { Ok(()) }
+    }
+
+    fn apply(&mut self, event: QueueEvent, now_ms: i64) -> Result<(), ArchiveError> {
+        match event {
+            QueueEvent::Attached { session, is_present } => {
+                if !is_present || self.state.queue.session != Some(session) {
+                    self.state.queue = QueueState::default();
+                }
+                (self.state.queue.attached, self.is_attached) = (session, true);
+            }
+            QueueEvent::Subscribed(filters) => self.on_subscribed(&filters, now_ms),
+            QueueEvent::Delivery(delivery) => self.on_delivery(*delivery, now_ms)?,
+            QueueEvent::Synced(at_ms) => self.state.synced_ms = at_ms,
+        }
+        Ok(())
+    }
+
+    fn on_subscribed(&mut self, filters: &[ArchiveFilter], now_ms: i64) {
+        let (queue, synced_ms) = (self.state.queue.clone(), self.state.synced_ms);
+        if queue.session.is_none() {
+            let reason = if synced_ms == 0 { GapReason::NoCopy } else { GapReason::SessionLost };
+            self.add_gap(synced_ms, now_ms, reason);
+        }
+        let mut subscriptions = BTreeMap::new();
+        for filter in filters {
+            let subscribed_ms = queue.subscribed_at(filter);
+            if subscribed_ms.is_none() && queue.session.is_some() {
+                self.add_gap(filter.added_ms, now_ms, GapReason::NotSubscribed);
+            }
+            subscriptions.insert(filter.filter.clone(), (filter.added_ms, subscribed_ms.unwrap_or(now_ms)));
+        }
+        self.state.queue = QueueState { session: Some(queue.attached), subscriptions, ..queue };
+    }
+
+    fn on_delivery(&mut self, delivery: ArchiveDelivery, now_ms: i64) -> Result<(), ArchiveError> {
+        let ArchiveDelivery { shard, position, offset, message, id: _ } = delivery;
+        let synced_ms = self.state.synced_ms;
+        let expected = self.state.queue.positions.insert(shard.0, position.0 + 1);
+        if expected.is_some_and(|expected| position.0 > expected) {
+            self.add_gap(synced_ms, now_ms, GapReason::Restored);
+        }
+        match message.topic.as_str() {
+            BARRIER_TOPIC => Ok(()),
+            GAP_TOPIC => {
+                let (gap, _) = Gap::of_notice(&message.payload, (synced_ms, now_ms));
+                self.add_gap(gap.from_ms, gap.to_ms, GapReason::QueueFull);
+                Ok(())
+            }
+            _ => self.stage(&Row::new(message, offset.0)),
+        }
+    }
+
+    fn stage(&mut self, row: &Row) -> Result<(), ArchiveError> {
+        if self.is_over_budget() {
+            let previous_ms = self.state.queue.discarded_ms.replace(row.arrived_ms);
+            self.add_gap(previous_ms.unwrap_or(row.arrived_ms), row.arrived_ms, GapReason::DiskBudget);
+            return Ok(());
+        }
+        self.state.queue.discarded_ms = None;
+        if let Some(topic) = self.topic_id(row)? {
+            self.execute_with(
+                "INSERT INTO staging VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                topic,
+                row,
+                row.checksum(),
+            )?;
+            self.staged = (self.staged.0 + 1, self.staged.1 + row.bytes());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,222 @@
+//! Reads an archive's file in short transactions, while its store may be writing.
+
+use super::error::ArchiveError;
+use super::inventory::{Digest, HOUR_MS};
+use super::row::{Row, RowCursor, RowPage, RowRange};
+use super::schema::{self, COLUMNS};
+use super::store::{Durability, State, Store};
+use bytestring::ByteString;
+use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivedTopics};
+use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+use std::path::Path;
+
+/// A topic without rows in the range counts as this many bytes of a page, which bounds the transaction.
+const TOPIC_BYTES: usize = 256;
+/// One step of the scrub covers whole hours, until it has this many rows.
+const SCRUB_ROWS: i64 = 20_000;
+const LISTED_TOPICS_MAX: usize = 1_000;
+
+/// The rows of topic ?1 after the key (?2, ?3), and before the time ?4.
+const ROWS: &str = "
+    SELECT topic_id, arrived_ms, id, qos, retain, is_text, checksum, properties, payload FROM messages
+    WHERE topic_id = ?1 AND (arrived_ms, id) > (?2, ?3) AND arrived_ms < ?4 ORDER BY arrived_ms, id";
+
+/// A reader of an archive's file. It does not see staged rows.
+pub struct View {
+    pub(crate) connection: Connection,
+}
+
+impl View {
+    /// # Errors
+    /// If the file is missing, or is not an archive of this version.
+    pub fn open(path: &Path) -> Result<Self, ArchiveError> {
+        let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let connection = Connection::open_with_flags(path, flags)?;
+        match schema::check(&connection)? {
+            true => Ok(View { connection }),
+            false => Err(ArchiveError::Damaged("it is empty".to_owned())),
+        }
+    }
+
+    /// The next rows of `range` whose topic `is_selected`.
+    ///
+    /// # Errors
+    /// If the file is unreadable, or a row is damaged.
+    pub fn page(
+        &self,
+        range: &RowRange,
+        is_selected: &dyn Fn(&str) -> bool,
+    ) -> Result<RowPage, ArchiveError> {
+        let transaction = self.connection.unchecked_transaction()?;
+        let (mut page, mut bytes) = (RowPage::default(), 0);
+        let mut topics =
+            transaction.prepare_cached("SELECT id, name FROM topics WHERE name >= ? ORDER BY name")?;
+        let mut topics = topics.query([range.after.as_ref().map_or("", |after| &after.topic)])?;
+        while let Some(topic) = topics.next()? {
+            let (id, name): (i64, String) = topic.try_into()?;
+            let after = range.after.as_ref().filter(|after| after.topic == name);
+            let after = after.map_or((range.since_ms, i64::MIN), |after| (after.arrived_ms, after.id));
+            let mut last = after;
+            if is_selected(&name) {
+                self.scan((id, &name.as_str().into()), after, range.until_ms, &mut |row| {
+                    (last, bytes) = ((row.arrived_ms, row.id), bytes + row.bytes());
+                    page.rows.push(row);
+                    if bytes < RowPage::BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                })?;
+            }
+            bytes += TOPIC_BYTES;
+            if bytes >= RowPage::BYTES {
+                page.next = Some(RowCursor { topic: name, arrived_ms: last.0, id: last.1 });
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    /// Passes the verified rows of one topic to `visit`, from the key `after` to the time `until_ms`.
+    pub(crate) fn scan(
+        &self,
+        (topic_id, topic): (i64, &ByteString),
+        after: (i64, i64),
+        until_ms: i64,
+        visit: &mut dyn FnMut(Row) -> ControlFlow<()>,
+    ) -> Result<(), ArchiveError> {
+        let mut statement = self.connection.prepare_cached(ROWS)?;
+        let (mut rows, mut last) = (statement.query([topic_id, after.0, after.1, until_ms])?, after);
+        while let Some(columns) = rows.next()? {
+            let row = Row::read(topic, columns)?;
+            // A damaged tree could otherwise repeat the same page for ever.
+            if std::mem::replace(&mut last, (row.arrived_ms, row.id)) >= (row.arrived_ms, row.id) {
+                return Err(ArchiveError::Damaged("its readings are out of order".to_owned()));
+            }
+            if visit(row).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The topics that are `is_selected`.
+    ///
+    /// # Errors
+    /// If the file is unreadable.
+    pub fn topics(&self, is_selected: &dyn Fn(&str) -> bool) -> Result<ArchivedTopics, ArchiveError> {
+        let mut list = ArchivedTopics::default();
+        let mut names = self.connection.prepare("SELECT name FROM topics ORDER BY name")?;
+        for name in names.query_map([], |row| row.get::<_, String>(0))? {
+            if let Some(name) = Some(name?).filter(|name| is_selected(name)) {
+                list.total += 1;
+                list.topics.extend((list.topics.len() < LISTED_TOPICS_MAX).then_some(name));
+            }
+        }
+        Ok(list)
+    }
+
+    /// All gaps.
+    ///
+    /// # Errors
+    /// If the file is unreadable.
+    pub fn gaps(&self) -> Result<Vec<ArchiveGap>, ArchiveError> {
+        gaps(&self.connection)
+    }
+
+    /// Verifies the rows of some hours from `first_hour` on, and returns the next hour unless these were the last.
+    ///
+    /// # Errors
+    /// If the file is unreadable, or a row is damaged or missing.
+    pub fn scrub_step(&self, first_hour: i64) -> Result<Option<i64>, ArchiveError> {
+        let transaction = self.connection.unchecked_transaction()?;
+        let (mut expected, mut found, mut next) = (Digest::default(), Digest::default(), None);
+        for (hour, digest) in hours(&transaction, first_hour..i64::MAX)? {
+            if expected.0 >= SCRUB_ROWS {
+                next = Some(hour);
+                break;
+            }
+            expected.add(digest);
+        }
+        let until_ms = next.map_or(i64::MAX, |hour| hour.saturating_mul(HOUR_MS));
+        let mut topics = transaction.prepare("SELECT id, name FROM topics ORDER BY name")?;
+        for topic in topics.query_map([], |row| row.try_into())? {
+            let (id, name): (i64, String) = topic?;
+            self.scan(
+                (id, &name.into()),
+                (first_hour.saturating_mul(HOUR_MS), i64::MIN),
+                until_ms,
+                &mut |row| {
+                    found.add(Digest(1, row.checksum().into()));
+                    ControlFlow::Continue(())
+                },
+            )?;
+        }
+        match found == expected {
+            true => Ok(next),
+            false => Err(ArchiveError::Damaged("its readings do not match their counts".to_owned())),
+        }
+    }
+
+    /// Writes the selected rows and the gaps of `range` to a new file.
+    ///
+    /// # Errors
+    /// If a file cannot be used, the new one would exceed `bytes_max`, or `is_wanted` has become false.
+    pub fn copy_to(
+        &self,
+        path: &Path,
+        mut range: RowRange,
+        is_selected: &dyn Fn(&str) -> bool,
+        (bytes_max, is_wanted): (u64, &dyn Fn() -> bool),
+    ) -> Result<(), ArchiveError> {
+        let mut copy = Store::open(path, Durability::Temporary)?;
+        copy.set_budget(bytes_max);
+        copy.gaps = self.gaps()?;
+        copy.gaps.retain(|gap| gap.overlap_ms(range.since_ms, range.until_ms) > 0);
+        while is_wanted() {
+            let RowPage { rows, next } = self.page(&range, is_selected)?;
+            copy.insert(&rows, false)?;
+            range.after = next;
+            if range.after.is_none() {
+                return Ok(());
+            }
+        }
+        Err(ArchiveError::Other("the client has gone".to_owned()))
+    }
+}
+
+pub(super) fn state(connection: &Connection) -> Result<State, ArchiveError> {
+    let json =
+        connection.query_row("SELECT json FROM state", [], |row| row.get::<_, String>(0)).optional()?;
+    serde_json::from_slice(json.as_deref().unwrap_or("{}").as_bytes())
+        .map_err(|it| ArchiveError::Damaged(it.to_string()))
+}
+
+pub(super) fn gaps(connection: &Connection) -> Result<Vec<ArchiveGap>, ArchiveError> {
+    let mut periods =
+        connection.prepare("SELECT from_ms, to_ms, reason, is_final FROM periods ORDER BY id")?;
+    let gaps = periods.query_map([], |row| row.try_into())?.map(|row| {
+        let (from_ms, to_ms, reason, is_final): (i64, i64, String, bool) = row?;
+        let reason =
+            serde_json::from_value(reason.into()).map_err(|it| ArchiveError::Damaged(it.to_string()))?;
+        Ok(ArchiveGap { from_ms, to_ms, reason, is_final })
+    });
+    gaps.collect()
+}
+
+pub(super) fn hours(connection: &Connection, range: Range<i64>) -> rusqlite::Result<BTreeMap<i64, Digest>> {
+    let mut hours =
+        connection.prepare_cached("SELECT hour, count, checksum FROM hours WHERE hour >= ? AND hour < ?")?;
+    hours
+        .query_map([range.start, range.end], |row| Ok((row.get(0)?, Digest(row.get(1)?, row.get(2)?))))?
+        .collect()
+}
+
+/// Appends the staged rows to `rows`, up to the first damaged one.
+pub(super) fn read_staged(connection: &Connection, rows: &mut Vec<Row>) -> Result<(), ArchiveError> {
+    let name = "(SELECT name FROM topics WHERE topics.id = topic_id)";
+    let mut staged = connection.prepare(&format!("SELECT {COLUMNS}, {name} FROM staging"))?;
+    let mut staged = staged.query([])?;
+    while let Some(columns) = staged.next()? {
+        rows.push(Row::read(&columns.get::<_, String>(9)?.into(), columns)?);
+    }
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! Reduces one number of an archived topic to the points of a plot. It reads payloads as the export does.
+
+use super::cell::Cell;
+use super::fields::{FieldColumns, walk};
+use super::time::TimeRange;
+use super::{payload, senml};
+use crate::archive::{ArchiveError, View};
+use quorate_common::admin_types::v1::archive::{GapReason, Plot, PlotPoint, PlotQuery};
+use rusqlite::OptionalExtension as _;
+use std::borrow::Cow;
+use std::ops::ControlFlow;
+
+const STEPS_DEFAULT: u16 = 1_000;
+const STEPS_MAX: u16 = 4_000;
+/// The number of readings in one transaction.
+const SCAN_ROWS: usize = 8_192;
+/// The fields are those of this many readings.
+const SAMPLED_READINGS: i64 = 16;
+const FIELDS_MAX: usize = 200;
+
+/// Plots the readings of `query` in `range`, unless `is_wanted` becomes false.
+///
+/// # Errors
+/// If the file is unreadable or damaged.
+pub fn plot(
+    view: &View,
+    query: &PlotQuery,
+    range: TimeRange,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<Plot, ArchiveError> {
+    let extent = "SELECT id, (SELECT min(arrived_ms) FROM messages WHERE topic_id = topics.id),
+        (SELECT max(arrived_ms) FROM messages WHERE topic_id = topics.id) FROM topics WHERE name = ?";
+    let extent = view.connection.query_row(extent, [&query.topic], |row| row.try_into()).optional()?;
+    let (topic, first_ms, last_ms): (i64, Option<i64>, Option<i64>) = extent.unwrap_or_default();
+    let since_ms = if range.since_ms == i64::MIN { first_ms.unwrap_or(0) } else { range.since_ms };
+    let until_ms = if range.until_ms == i64::MAX { last_ms.unwrap_or(0) + 1 } else { range.until_ms };
+    let until_ms = until_ms.max(since_ms + 1);
+    let steps = i64::from(query.steps.unwrap_or(STEPS_DEFAULT).clamp(1, STEPS_MAX));
+    let mut plot =
+        Plot { since_ms, until_ms, step_ms: (until_ms - since_ms + steps - 1) / steps, ..Plot::default() };
+    plot.gaps = view.gaps()?;
+    plot.gaps.retain(|gap| gap.reason != GapReason::Starting && gap.overlap_ms(since_ms, range.until_ms) > 0);
+
+    let mut latest = view.connection.prepare(
+        "SELECT payload FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?
+         ORDER BY arrived_ms DESC LIMIT ?",
+    )?;
+    for payload in
+        latest.query_map([topic, since_ms, until_ms, SAMPLED_READINGS], |row| row.get::<_, Vec<u8>>(0))?
+    {
+        add_fields(&payload?, &mut plot.fields);
+    }
+
+    let Some(field) = &query.field else { return Ok(plot) };
+    let mut column = FieldColumns::named(std::slice::from_ref(field));
+    let (name, mut after, mut skipped) = (query.topic.as_str().into(), (since_ms, i64::MIN), 0_u64);
+    while is_wanted() {
+        let (start, mut rows) = (after, 0);
+        view.scan((topic, &name), start, until_ms, &mut |row| {
+            (after, rows) = ((row.arrived_ms, row.id), rows + 1);
+            match value(&row.payload, field, &mut column) {
+                Some(value) => add_value(&mut plot, row.arrived_ms, value),
+                None => skipped += 1,
+            }
+            if rows < SCAN_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        if rows < SCAN_ROWS {
+            break;
+        }
+    }
+    plot.warnings.extend((skipped > 0).then(|| match skipped {
+        1 => "1 reading has no number in this field".to_owned(),
+        _ => format!("{skipped} readings have no number in this field"),
+    }));
+    Ok(plot)
+}
+
+fn add_value(plot: &mut Plot, time_ms: i64, value: f64) {
+    let step = |time_ms: i64| (time_ms - plot.since_ms) / plot.step_ms;
+    match plot.points.last_mut() {
+        Some(last) if step(last.time_ms) == step(time_ms) => {
+            (last.min, last.max, last.count) = (last.min.min(value), last.max.max(value), last.count + 1);
+            // Dividing first cannot overflow.
+            last.mean += value / last.count as f64 - last.mean / last.count as f64;
+        }
+        _ => plot.points.push(PlotPoint { time_ms, min: value, max: value, mean: value, count: 1 }),
+    }
+}
+
+/// The number in `field`, or in the whole payload if the name is empty.
+fn value(payload: &[u8], field: &str, column: &mut FieldColumns) -> Option<f64> {
+    let text = text(payload)?;
+    let cell = Cell::from_payload(&text);
+    if field.is_empty() {
+        return number(&cell);
+    }
+    let json = payload::json(&cell)?;
+    let pack = senml::resolve(&json);
+    number(&column.extract([&*json].into_iter().chain(pack.as_ref().map(|pack| &*pack.json))).cells[0])
+}
+
+/// Appends the new numeric fields of `payload`, in its order.
+fn add_fields(payload: &[u8], fields: &mut Vec<String>) {
+    let Some(text) = text(payload) else { return };
+    let cell = Cell::from_payload(&text);
+    let mut found = Vec::from_iter(number(&cell).map(|_| (0, String::new())));
+    if let Some(json) = payload::json(&cell) {
+        let pack = senml::resolve(&json);
+        walk(pack.as_ref().map_or(&json, |pack| &pack.json), &mut |name, child| {
+            found.extend(
+                number(&Cell::from_json(child.json)).map(|_| (child.json.as_ptr().addr(), name.to_owned())),
+            );
+            found.len() < FIELDS_MAX
+        });
+    }
+    found.sort();
+    for (_, name) in found {
+        if fields.len() < FIELDS_MAX && !fields.contains(&name) {
+            fields.push(name);
+        }
+    }
+}
+
+fn text(payload: &[u8]) -> Option<Cow<'_, str>> {
+    let exact =
+        payload::as_text(payload::without_padding(payload)).map(|it| it.trim_start_matches('\u{feff}'));
+    exact.map(Cow::Borrowed).or_else(|| payload::repair_json(payload).map(Cow::Owned))
+}
+
+fn number(cell: &Cell<'_>) -> Option<f64> {
+    match cell.text()?.trim() {
+        "true" => Some(1.0),
+        "false" => Some(0.0),
+        text => text.parse().ok().filter(|value: &f64| value.is_finite()),
+    }
+}

@@ -1,0 +1,70 @@
+//! Sends the readings of an SQLite file to the cluster's archive.
+
+use super::connection::{Connection, undecodable};
+use crate::commands::admin::api::Api;
+use quorate_common::admin_types::v1::archive::{
+    ArchiveStatus, ImportCoverageRequest, Imported, ImportedPage,
+};
+use quorate_common::error::Failure;
+use quorate_common::noun::counted;
+use quorate_recorder::archive::{ImportSource, RowPage};
+use serde::Serialize;
+use std::path::Path;
+
+/// The result of an import.
+#[derive(Default, Serialize)]
+pub(in crate::commands) struct ImportReport {
+    #[serde(flatten)]
+    counts: Imported,
+    pub(in crate::commands) warnings: Vec<String>,
+}
+
+impl ImportReport {
+    pub(in crate::commands) fn describe(&self) -> String {
+        let Imported { added, known, excluded } = self.counts;
+        let mut text = format!("added {} to the archive", counted(added, "reading"));
+        text.extend((known > 0).then(|| format!("; it already had {known}")));
+        text.extend(
+            (excluded > 0).then(|| format!("; left out {excluded} that --keep or a deletion excludes")),
+        );
+        text
+    }
+}
+
+/// Imports the file at `path`. It can be repeated after any failure.
+pub(in crate::commands) fn run(mut api: Api, path: &Path) -> Result<ImportReport, Failure> {
+    let source = ImportSource::open(path)?;
+    let Some(policy) = api.get::<ArchiveStatus>("/archive")?.policy else {
+        return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
+    };
+    // Read this first, because a node may be adding rows to the file.
+    let coverage = source.coverage()?.filter(|(id, _)| *id == policy.id);
+    let (mut connection, mut report) = (Connection::new(api), ImportReport::default());
+    let (mut nodes, mut bytes) = (None::<Vec<u32>>, 0);
+    let unfinished =
+        |error| Failure::run(format!("the import did not finish: {error}; repeating it adds only the rest"));
+    report.warnings = source.read(&mut |rows| {
+        let page = RowPage { rows, next: None }.encode();
+        let response = connection.post("/archive/import", Some(&page)).map_err(unfinished)?;
+        let stored: ImportedPage =
+            serde_json::from_slice(&response).map_err(|_| Failure::run(undecodable().to_string()))?;
+        report.counts += stored.counts;
+        nodes.get_or_insert_with(|| stored.nodes.clone()).retain(|node| stored.nodes.contains(node));
+        bytes += page.len() as u64;
+        connection.progress.show("importing the readings", bytes, None);
+        Ok(())
+    })?;
+    let nodes = nodes.unwrap_or_default();
+    let holders = connection.api.get::<ArchiveStatus>("/archive")?.copies;
+    let late = holders.iter().filter(|copy| !nodes.contains(&copy.node));
+    report
+        .warnings
+        .extend(late.map(|it| format!("node {} fetches the readings later; see `quorate archive`", it.node)));
+    if let Some((_, gaps)) = coverage {
+        connection
+            .api
+            .post::<()>("/archive/coverage", &ImportCoverageRequest { nodes, gaps })
+            .map_err(unfinished)?;
+    }
+    Ok(report)
+}
