@@ -2,6 +2,7 @@
 // real nodes. The browser uses node 1, and MQTT clients observe the effects at the other nodes.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { appendFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { test } from "node:test";
@@ -476,6 +477,62 @@ const TESTS = {
     await tab.until(`location.search === "?again" && !document.querySelector("#picture").hidden`);
     const opened = await tab.value("performance.timeOrigin");
     await tab.until(`Number(document.querySelector("#charts").dataset.since) < ${opened}`);
+  },
+
+  async "history: an MQTT user without a token opens a link, and reads exactly the permitted topics"() {
+    const quorate = (...args) => execFileSync(resolve(process.argv[2]), [...args, "--config", served.config], { cwd: cluster.folder });
+    const [shared, secret] = [`kept/${html("shared")}`, "kept/secret"];
+    const user = { username: "Zoë", password: "pass:wörd" };
+    const logIn = async password => {
+      await tab.until(`document.querySelector(".reader-login:not([hidden])").offsetParent !== null`);
+      await tab.type(".reader-login:not([hidden]) [name=user]", user.username);
+      await tab.type(".reader-login:not([hidden]) [name=password]", password);
+      await tab.press("Enter");
+    };
+    const logOut = async () => {
+      await page.click("Log out");
+      await page.shows("The history requires a login");
+      assert.equal(await tab.value("sessionStorage.length"), 0);
+    };
+    const enterToken = async token => (await page.fill({ token }), tab.press("Enter"));
+    await page.click("History");
+    await page.shows("quorate archive add FILTER");
+    await page.click("Users");
+    await addUser(user);
+    await page.click("Rules");
+    for (const rule of [{ filter: "kept/#" }, { access: "deny", filter: secret, user: user.username, position: "1" }]) {
+      await page.click("Add rule");
+      await page.submit("Add rule", rule);
+    }
+    quorate("archive", "add", "kept/#");
+    await eventually("the archive records", async () => (await read("archive")).policy?.filters[0].since_ms);
+    const sensor = await cluster.accepted("sensor");
+    for (const [topic, celsius] of [[shared, -80.5], [shared, -79], [secret, 37]])
+      assert.ok(await sensor.publish(topic, JSON.stringify({ boot: 70091588971726, celsius })));
+    await tab.go(`${served.url}#history?${new URLSearchParams([["topic", shared], ["topic", secret], ["range", "hour"]])}`);
+    await page.shows("min -80.5 · max -79", "min 37 · max 37", "2 topics");
+
+    await logOut();
+    await logIn("wrong");
+    await page.shows("The user name or password is wrong.");
+    await logIn(user.password);
+    await page.shows(user.username, "min -80.5 · max -79", "do not allow this user", "1 topic");
+    assert.equal(await tab.value(`document.querySelector(".picker ul").textContent`), shared);
+    const { text } = await page.download("Download CSV");
+    assert.match(text, /^.*celsius.*\r?\n.*shared.*-80\.5.*\r?\n.*shared.*-79.*\r?\n$/);
+    assert.doesNotMatch(await tab.value("location.href"), /Zo|pass|Basic/);
+    await tab.value("document.body.replaceChildren(), location.reload()");
+    await page.shows(user.username, "min -80.5 · max -79");
+
+    await logOut();
+    await enterToken(MONITOR_TOKEN);
+    await page.shows("Read-only", "Log in to see the history");
+    await logIn(user.password);
+    await page.shows("min -80.5 · max -79", "1 topic");
+    await page.click("Log in");
+    await page.submit("Log in", { token: ADMIN_TOKEN });
+    await page.shows("min 37 · max 37", "2 topics");
+    await page.click("Nodes");
   },
 
   async "the page of a dead node leads to the same view at another node"() {

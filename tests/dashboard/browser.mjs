@@ -55,6 +55,9 @@ export async function open({ width = 1400, height = 1000, dark = false } = {}) {
 
 /** One tab. `events` are the events of the protocol so far, as `[method, parameters]`. */
 class Tab {
+  /** Ends the browser. `open` sets it. */
+  close = async () => {};
+
   constructor(child) {
     this.events = [];
     this.waiting = new Map();

@@ -6,6 +6,7 @@
 import { createServer } from "node:http";
 import { readFile } from "node:fs/promises";
 import { pathToFileURL } from "node:url";
+import { Archive } from "./archive.mjs";
 import { Lab } from "./lab.mjs";
 import { Scene } from "./scenes.mjs";
 
@@ -19,6 +20,7 @@ const POLICY =
 export function serve(name, port = 0) {
   const scene = new Scene(name);
   scene.lab = new Lab(scene.hostile);
+  scene.archive = new Archive();
   const server = createServer((request, response) =>
     answer(scene, request, response).catch(error => {
       response.writeHead(500).end(String(error.stack));
@@ -45,6 +47,7 @@ async function answer(scene, request, response) {
   if (scene.token && request.headers.authorization !== `Bearer ${scene.token}`)
     return response.writeHead(401).end(JSON.stringify({ error: "a token is needed" }));
   if (pathname === "/api/v1/trace") return trace(scene, searchParams, response);
+  if (pathname.startsWith("/api/v1/archive/")) return scene.archive.answer(pathname.split("/").at(-1), searchParams, response);
   const wanted = {
     search: searchParams.get("search") ?? "",
     sort: searchParams.get("sort"),
@@ -97,12 +100,12 @@ function trace(scene, searchParams, response) {
 }
 
 async function file(path, response) {
-  const name = path === "/" ? "index.html" : path.match(/^\/page\/([a-z/-]+\.(?:js|css))$/)?.[1];
+  const name = path === "/" ? "index.html" : path.match(/^\/page\/([a-zA-Z/-]+(?:\.esm|\.min)?\.(?:js|css))$/)?.[1];
   const text = name && (await readFile(new URL(name, PAGE)).catch(() => null));
   if (!text) return response.writeHead(404).end();
   response
     .writeHead(200, {
-      "Content-Type": `${TYPES[name.split(".")[1]]}; charset=utf-8`,
+      "Content-Type": `${TYPES[name.split(".").at(-1)]}; charset=utf-8`,
       "Content-Security-Policy": POLICY,
     })
     .end(text);

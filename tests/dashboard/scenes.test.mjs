@@ -186,7 +186,8 @@ test("the topic tree", async t => {
     await page.shows("min -61 · max -60");
     await page.fill({ field: "air.celsius" });
     await page.shows("min -80.5 · max -79");
-    assert.match(await tab.value(`document.querySelector(".plot .line").getAttribute("d")`), /^M[\d. ]+(L[\d. ]+)+$/);
+    await tab.until(`(canvas => canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height).data)(document.querySelector(".plot canvas"))
+      .some((red, i, pixels) => i % 4 === 0 && pixels[i + 2] - red > 100)`, "the plot has a blue line");
     assert.equal(await tab.value("document.activeElement.textContent"), topic, "a refresh keeps the focus");
   });
 

@@ -29,6 +29,13 @@ fn every_mock_cluster_state_is_displayed() {
 }
 
 #[test]
+fn the_history_of_a_mock_archive_is_plotted() {
+    if are_installed(&["chromium", "node"]) {
+        assert_succeeds(node().arg("history.test.mjs"));
+    }
+}
+
+#[test]
 fn the_demonstration_shows_losses_for_routes_and_none_for_ownership() {
     if are_installed(&["chromium", "node"]) {
         // `chaos` starts the `quorate` next to it.

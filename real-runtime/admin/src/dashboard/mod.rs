@@ -6,6 +6,7 @@ type File = (&'static str, &'static str, &'static str);
 const HTML: &str = "text/html; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
+const TEXT: &str = "text/plain; charset=utf-8";
 
 macro_rules! files {
     ($($name:literal: $media_type:ident,)*) => { &[$(($name, $media_type, include_str!(concat!("assets/", $name))),)*] };
@@ -16,6 +17,14 @@ const FILES: &[File] = files! {
     "alerts.js": SCRIPT,
     "api.js": SCRIPT,
     "app.js": SCRIPT,
+    "archive/gaps.js": SCRIPT,
+    "archive/link.js": SCRIPT,
+    "archive/picker.js": SCRIPT,
+    "archive/plots.js": SCRIPT,
+    "archive/queries.js": SCRIPT,
+    "archive/range.js": SCRIPT,
+    "archive/reader.js": SCRIPT,
+    "archive/series.js": SCRIPT,
     "charts.js": SCRIPT,
     "cluster.js": SCRIPT,
     "csv.js": SCRIPT,
@@ -25,6 +34,7 @@ const FILES: &[File] = files! {
     "drops.js": SCRIPT,
     "fields.js": SCRIPT,
     "header.js": SCRIPT,
+    "history.css": STYLE,
     "history.js": SCRIPT,
     "listing.js": SCRIPT,
     "load.js": SCRIPT,
@@ -38,6 +48,7 @@ const FILES: &[File] = files! {
     "panels/device.js": SCRIPT,
     "panels/devices.js": SCRIPT,
     "panels/events.js": SCRIPT,
+    "panels/history.js": SCRIPT,
     "panels/kick.js": SCRIPT,
     "panels/publish.js": SCRIPT,
     "panels/retained.js": SCRIPT,
@@ -57,6 +68,7 @@ const FILES: &[File] = files! {
     "style.css": STYLE,
     "tables.js": SCRIPT,
     "tabs.js": SCRIPT,
+    "timeplot.js": SCRIPT,
     "toolbar.js": SCRIPT,
     "topics/details.js": SCRIPT,
     "topics/measurement.js": SCRIPT,
@@ -65,6 +77,9 @@ const FILES: &[File] = files! {
     "topics/samples.js": SCRIPT,
     "topics/selection.js": SCRIPT,
     "topics/tree.js": SCRIPT,
+    "vendor/uplot/LICENSE": TEXT,
+    "vendor/uplot/uPlot.esm.js": SCRIPT,
+    "vendor/uplot/uPlot.min.css": STYLE,
     "views.css": STYLE,
 };
 
@@ -85,13 +100,13 @@ mod tests {
     fn every_file_of_the_page_is_served() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/assets");
         let mut on_disk = BTreeSet::new();
-        for prefix in ["", "panels/", "topics/"] {
+        for prefix in ["", "archive/", "panels/", "topics/", "vendor/uplot/"] {
             for file in std::fs::read_dir(dir.join(prefix)).expect("the directory exists") {
                 let name = file.expect("readable").file_name().into_string().expect("a UTF-8 name");
                 on_disk.insert(format!("{prefix}{name}"));
             }
         }
-        on_disk.retain(|name| dir.join(name).is_file());
+        on_disk.retain(|name| dir.join(name).is_file() && !name.ends_with(".d.ts"));
         assert_eq!(FILES.iter().map(|(name, ..)| (*name).to_owned()).collect::<BTreeSet<_>>(), on_disk);
         assert!(asset("/").is_some_and(|(_, page)| page.contains("<html")) && asset("/page/../x").is_none());
     }

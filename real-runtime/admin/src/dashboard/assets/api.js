@@ -7,12 +7,17 @@ const WRITE_TIMEOUT_MS = 60000; // a test alert waits for mail servers and webho
 export class RequestError extends Error {}
 
 /** The node refused a request. The message is the node's, and `status` is the HTTP status. */
-export class ApiError extends RequestError {}
+export class ApiError extends RequestError {
+  status = 0;
+}
 
 /** The token is missing or wrong. */
 export class TokenError extends ApiError {}
 
-/** The tokens by role. They stay in this browser tab until it closes, and are never sent as cookies. */
+/**
+ * The tokens by role. They stay in this browser tab until it closes, and are never sent as cookies. The role
+ * `reader` has the header `Authorization` of an MQTT user.
+ */
 export const tokens = {
   get: role => sessionStorage.getItem(`quorate-${role}-token`),
   set: (role, token) => sessionStorage.setItem(`quorate-${role}-token`, token),
@@ -42,15 +47,20 @@ export async function send(method, path, { query, body } = {}) {
 
 /**
  * Sends a request. Empty parameters are omitted, unless `query` is a `URLSearchParams`. The response streams
- * until `signal` aborts it.
+ * until `signal` aborts it. `authorization` is a header value that replaces the token.
+ * @param {string} path
+ * @param {{
+ *   method?: string, query?: object, body?: unknown, token?: string, authorization?: string, signal: AbortSignal,
+ * }} options
  */
-export async function request(path, { method = "GET", query = {}, body, token, signal }) {
+export async function request(path, { method = "GET", query = {}, body, token, authorization, signal }) {
   const isSet = ([, value]) => (value ?? "") !== "";
   const parameters = query instanceof URLSearchParams ? query : new URLSearchParams(Object.entries(query).filter(isSet));
   const headers = body ? { "Content-Type": "application/json" } : {};
   token ??= tokens.get("admin") ?? tokens.get("monitor");
   // Header values are bytes, so a non-ASCII token is sent as UTF-8.
   if (token) headers.Authorization = `Bearer ${String.fromCharCode(...new TextEncoder().encode(token))}`;
+  if (authorization) headers.Authorization = authorization;
   const options = { method, headers, body: body && JSON.stringify(body), signal, cache: "no-store" };
   const response = await fetch(`api/v1/${path}?${parameters}`, options).catch(cause => {
     throw new RequestError("the node is not responding", { cause });
@@ -63,7 +73,7 @@ export async function request(path, { method = "GET", query = {}, body, token, s
   throw error ? Object.assign(new ApiError(error), { status }) : new RequestError(`the node returned status ${status}`);
 }
 
-const parse = response =>
+export const parse = response =>
   response.json().catch(cause => {
     throw new RequestError("the response is incomplete", { cause });
   });

@@ -9,13 +9,14 @@ import { $ } from "./dom.js";
 import { showError, showUnreachable, showStatus } from "./header.js";
 import { History } from "./history.js";
 import { showLoad } from "./load.js";
-import { isTokenFormOpen, refreshRole, showTokenForm } from "./login.js";
+import { isReaderOnly, isTokenFormOpen, refreshRole, showTokenForm } from "./login.js";
 import { alertsPanel } from "./panels/alerts.js";
 import { bansPanel } from "./panels/bans.js";
 import { bridgesPanel } from "./panels/bridges.js";
 import { clientsPanel } from "./panels/clients.js";
 import { devicesPanel } from "./panels/devices.js";
 import { Events } from "./panels/events.js";
+import { HistoryPanel } from "./panels/history.js";
 import { retainedPanel } from "./panels/retained.js";
 import { rulesPanel } from "./panels/rules.js";
 import { sessionsPanel } from "./panels/sessions.js";
@@ -31,7 +32,7 @@ import { Tabs } from "./tabs.js";
 const INTERVAL_MS = 1000;
 const LIST_EVERY = 5; // polls
 const VIEWS = {
-  Monitor: ["devices", "topics", "alerts", "trace", "events"],
+  Monitor: ["devices", "topics", "history", "alerts", "trace", "events"],
   Broker: ["clients", "sessions", "subscriptions", "retained", "bridges"],
   Cluster: ["nodes", "shards"],
   Administration: ["users", "rules", "bans", "settings"],
@@ -50,6 +51,7 @@ const charts = new Charts($("charts"), $("when"));
 const panels = {
   devices: devicesPanel($("panel-devices"), startTrace),
   topics: topicsPanel($("panel-topics"), startTrace),
+  history: new HistoryPanel($("panel-history")),
   alerts: alertsPanel($("panel-alerts")),
   trace: new Trace($("panel-trace")),
   events: new Events($("panel-events"), startTrace),
@@ -94,10 +96,10 @@ document.addEventListener("quorate-change", () => panels[tabs.name].refresh?.("p
 document.addEventListener("quorate-change", countProblems);
 run();
 
-/** The polling loop. It pauses while the page is hidden or waits for a token. */
+/** The polling loop. It pauses while the page is hidden or has no token. */
 async function run() {
   for (let number = 0; ; number++) {
-    if (!document.hidden && !isTokenFormOpen()) await round(number).catch(failed);
+    if (!document.hidden && !isTokenFormOpen() && !isReaderOnly()) await round(number).catch(failed);
     await new Promise(done => {
       wakeUp = done;
       if (!document.hidden) setTimeout(done, INTERVAL_MS);
@@ -137,10 +139,17 @@ function showNodes(response) {
 }
 
 function failed(error) {
-  if (error instanceof TokenError) return showTokenForm(() => wakeUp());
+  if (error instanceof TokenError) return showTokenForm(loggedIn);
   if (error instanceof RequestError) return showUnreachable(last);
   showError(error);
   console.error(error);
+}
+
+function loggedIn() {
+  if (isReaderOnly()) for (const name of Object.keys(panels)) tabs.setAvailable(name, name === "history");
+  // Another login may read other topics.
+  if (tabs.name === "history") panels.history.refresh("login");
+  wakeUp();
 }
 
 /** Wraps `refresh` so that calls are skipped while one is in flight, and slow requests cannot pile up. */

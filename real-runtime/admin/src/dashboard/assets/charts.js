@@ -154,7 +154,7 @@ const swatch = i =>
   );
 
 /** The ticks and labels of a time axis that ends at `end`. `x` maps a time to its position. */
-export function timeAxis(end, span, width, height, x) {
+function timeAxis(end, span, width, height, x) {
   const secondsMin = (TICK_SPACING_MIN * span) / 1000 / Math.max(width - x(end - span), 1);
   const step = (TICK_STEPS_S.find(seconds => seconds >= secondsMin) ?? Math.ceil(secondsMin / DAY_S) * DAY_S) * 1000;
   const parts = [];

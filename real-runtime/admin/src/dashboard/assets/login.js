@@ -1,8 +1,10 @@
 // Logging in and out, and the buttons that need the admin role.
 
 import { fetchJson, RequestError, TokenError, tokens } from "./api.js";
+import { VIEW } from "./archive/link.js";
+import { readerForm, readerName } from "./archive/reader.js";
 import { closeDialogs, InputError, openForm } from "./dialog.js";
-import { $, make, sentence, setText } from "./dom.js";
+import { $, make, readable, sentence, setText } from "./dom.js";
 import { textField } from "./fields.js";
 import { setHeadline } from "./header.js";
 
@@ -10,6 +12,9 @@ const HINT = "Log in with the admin token to use this action";
 const root = document.documentElement; // `data-role` is read by the style sheet
 
 export const isTokenFormOpen = () => !$("token").hidden;
+
+/** Whether an MQTT user has logged in where the other views need a token. */
+export const isReaderOnly = () => root.dataset.role === "reader";
 
 /** A button that is disabled without the admin role. */
 export const adminButton = (label, click, attributes = {}) =>
@@ -40,12 +45,13 @@ async function roleOf(token) {
   }
 }
 
-function showRole() {
+export function showRole() {
+  if (isReaderOnly()) return setText($("role"), readable(readerName() ?? ""));
   const isAdmin = tokens.get("admin") !== null;
   root.dataset.role = isAdmin ? "admin" : "monitor";
   $("account").hidden = false;
   $("login").hidden = isAdmin;
-  $("logout").hidden = !isAdmin && tokens.get("monitor") === null;
+  $("logout").hidden = !isAdmin && tokens.get("monitor") === null && readerName() === null;
   setText($("role"), isAdmin ? "Administrator" : "Read-only. Log in to make changes.");
   document.querySelectorAll("[data-admin]").forEach(applyRole);
 }
@@ -70,23 +76,43 @@ $("login").addEventListener("click", () =>
 );
 
 $("logout").addEventListener("click", () => {
-  tokens.remove("admin");
-  tokens.remove("monitor");
+  forgetLogins();
   location.reload(); // discards the data on the page, and ends a running trace
 });
 
-/** Replaces the page with the form for a node that needs a token to read. Calls `done` once a token is accepted. */
+function forgetLogins() {
+  for (const role of ["admin", "monitor", "reader"]) tokens.remove(role);
+}
+
+function showReaderOnly() {
+  root.dataset.role = "reader";
+  delete root.dataset.stale;
+  setHeadline("", "History", "", "History – Quorate");
+  $("token").hidden = $("login").hidden = true;
+  $("picture").hidden = $("account").hidden = $("logout").hidden = false;
+  showRole();
+}
+
+/**
+ * Replaces the page with the forms for a node that needs a token to read. Calls `done` once a token or the
+ * login of an MQTT user is accepted.
+ */
 export function showTokenForm(done) {
   const form = $("token");
-  if (isTokenFormOpen()) return;
+  if (isTokenFormOpen() || isReaderOnly()) return;
   const refusal = (tokens.get("admin") ?? tokens.get("monitor")) ? "The node no longer accepts your token. " : "";
-  tokens.remove("admin");
-  tokens.remove("monitor");
+  const admitReader = () => (showReaderOnly(), done());
+  if (!refusal && readerName() !== null) return admitReader();
+  forgetLogins();
   closeDialogs();
-  setHeadline("warn", "This node requires a token", `${refusal}The monitoring token can read, and the admin token can also make changes.`);
+  const reader = readerForm(() => (reader.remove(), admitReader()));
+  const isHistory = location.hash.startsWith(VIEW);
+  if (isHistory) setHeadline("warn", "The history requires a login", `${refusal}Log in as an MQTT user, or with the admin token.`);
+  else setHeadline("warn", "This node requires a token", `${refusal}The monitoring token can read, and the admin token can also make changes.`);
   $("picture").hidden = $("account").hidden = true;
-  form.hidden = false;
-  form.elements.token.focus();
+  form.hidden = reader.hidden = false;
+  form[isHistory ? "before" : "after"](reader);
+  (isHistory ? reader.elements.user : form.elements.token).focus();
   form.onsubmit = async event => {
     event.preventDefault();
     const token = form.elements.token.value.trim();
@@ -99,6 +125,7 @@ export function showTokenForm(done) {
     }
     form.reset();
     form.hidden = true;
+    reader.remove();
     showRole();
     done();
   };

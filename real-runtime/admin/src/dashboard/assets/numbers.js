@@ -28,6 +28,9 @@ export function short(n) {
       : `${three.format(n / 1e6)}M`;
 }
 
+/** Formats a measured number without the rounding errors of binary arithmetic. */
+export const exact = n => `${Number(n.toPrecision(14))}`;
+
 const compact = new Intl.NumberFormat("en", { notation: "compact" });
 /** An axis label, such as 2.5k. */
 export const mark = n => compact.format(n).replace("K", "k");
@@ -80,6 +83,7 @@ const calendar = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "shor
 
 export const date = ms => calendar.format(ms);
 export const moment = ms => `${date(ms)}, ${time(ms)}`;
+export const fullMoment = ms => `${date(ms)} ${new Date(ms).getFullYear()}, ${time(ms)}`;
 export const time = ms => seconds.format(ms);
 /** Formats a start time: the time of day, with the date unless that is today. */
 export const since = ms =>

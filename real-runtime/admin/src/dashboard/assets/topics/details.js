@@ -1,14 +1,17 @@
 // One topic: its last value, and a plot of the values that polling has seen since its selection.
 
 import { fetchJson, RequestError } from "../api.js";
+import { openHistory } from "../archive/link.js";
 import { make, readable, sentence, setText, untrusted, untrustedBlock } from "../dom.js";
 import { ago, bytes, moment } from "../numbers.js";
 import { button } from "../tables.js";
 import { measuredFirst } from "./measurement.js";
-import { Plot } from "./plot.js";
+import { LivePlot } from "./plot.js";
 import { Samples } from "./samples.js";
 
 const FIELDS_MAX = 200;
+/** The buttons that open the History view, and their presets. */
+const RANGES = { "Last hour": "hour", Yesterday: "yesterday", "Last week": "week", "All readings": "all" };
 
 /** `actions` are buttons that concern the topic. The callbacks `togglePin()` and `close()` report clicks. */
 export class TopicDetails {
@@ -19,7 +22,7 @@ export class TopicDetails {
     this.note = make("p");
     this.field = make("select", { name: "field", change: () => this.draw() });
     this.chooser = make("label", { class: "field" }, make("span", "Field to plot"), this.field);
-    this.plot = new Plot();
+    this.plot = new LivePlot();
     this.samples = new Samples(topic, () => this.field.value);
     this.pin = button("Pin", togglePin);
     this.pin.title = "Keep this plot while you select other topics";
@@ -27,7 +30,9 @@ export class TopicDetails {
     const buttons = make("span", { class: "buttons" }, this.pin, button("Close", close));
     const head = make("div", { class: "tools" }, make("h2", untrusted(topic)), buttons);
     const foot = make("div", { class: "topic-actions" }, this.samples.downloadButton, ...actions);
-    const parts = [this.facts, this.payload, this.chooser, this.plot.element, this.note, this.samples.element];
+    const past = Object.entries(RANGES).map(([label, range]) => button(label, () => openHistory(topic, this.field.value, range)));
+    const archive = make("div", { class: "topic-actions" }, make("span", { class: "soft" }, "History"), ...past);
+    const parts = [this.facts, archive, this.payload, this.chooser, this.plot.element, this.note, this.samples.element];
     this.element = make("section", head, ...parts, foot);
   }
 
@@ -71,7 +76,14 @@ export class TopicDetails {
   draw() {
     const path = this.field.value;
     this.chooser.hidden = this.field.length < 2 && !path;
-    this.plot.show(this.samples.points(path), this.now);
+    // A response can arrive after the removal, and must not create a chart that nobody frees.
+    this.plot.show(this.isRemoved ? [] : this.samples.points(path), this.now);
+  }
+
+  remove() {
+    this.isRemoved = true;
+    this.draw();
+    this.element.remove();
   }
 
   showNote(kind, text) {

@@ -21,8 +21,8 @@ export class TopicSelection {
   constructor(actions, onChange) {
     this.actions = actions;
     this.onChange = onChange;
-    const text = "This page samples the last value about once a second. To keep every message, run ";
-    const remark = make("p", { class: "remark" }, text, make("code", "quorate recorder"), ".");
+    const text = "This view samples the last value about once a second. History has every archived message.";
+    const remark = make("p", { class: "remark" }, text);
     this.element = make("aside", { id: "topic", "aria-label": "Selected topics", hidden: true }, remark);
   }
 
@@ -85,12 +85,13 @@ export class TopicSelection {
   }
 
   #render() {
-    for (const [topic, { element, pin }] of this.#shown) {
+    for (const [topic, details] of this.#shown) {
+      const { pin } = details;
       const isPinned = this.#pinned.has(topic);
       pin.ariaPressed = `${isPinned}`;
       pin.disabled = !isPinned && this.#pinned.size >= PINNED_MAX;
       if (isPinned || topic === this.#selected) continue;
-      element.remove();
+      details.remove();
       this.#shown.delete(topic);
     }
     this.element.hidden = !this.#shown.size;

@@ -1,0 +1,85 @@
+// Requests to the routes that read the archive. They accept the admin token or an MQTT user's login.
+
+import { ApiError, parse, request, RequestError, tokens } from "../api.js";
+import { measuredFirst } from "../topics/measurement.js";
+
+/**
+ * @typedef {import("quorate-api").Schemas["Plot"]} Plot
+ * @typedef {import("./link.js").Times} Times
+ */
+
+const TIMEOUT_MS = 120000;
+
+/**
+ * The value of the header `Authorization` for an MQTT user.
+ * @param {string} user
+ * @param {string} password
+ */
+export const basicAuthorization = (user, password) =>
+  `Basic ${btoa(String.fromCharCode(...new TextEncoder().encode(`${user}:${password}`)))}`;
+
+/** The stored login of an MQTT user, unless the admin token, which reads more, takes its place. */
+const storedAuthorization = () => (tokens.get("admin") ? undefined : (tokens.get("reader") ?? undefined));
+
+/**
+ * @param {unknown} error
+ * @param {number[]} statuses
+ */
+export const hasStatus = (error, ...statuses) => error instanceof ApiError && statuses.includes(error.status);
+
+/**
+ * Whether the cluster has no archive, or cannot keep one.
+ * @param {unknown} error
+ */
+export const isMissingArchive = error => hasStatus(error, 404, 409);
+
+/**
+ * @param {string} path
+ * @param {Record<string, string | undefined>} parameters unlike elsewhere, an empty value is sent
+ * @param {AbortSignal} cancelled
+ */
+async function read(path, parameters, cancelled, authorization = storedAuthorization()) {
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries(parameters)) if (value !== undefined) query.set(name, value);
+  const signal = AbortSignal.any([cancelled, AbortSignal.timeout(TIMEOUT_MS)]);
+  return parse(await request(`archive/${path}`, { query, authorization, signal }));
+}
+
+/**
+ * The archived topics that contain `search`, and that the user may read.
+ * @param {string} search
+ * @param {AbortSignal} signal
+ * @param {string} [authorization] overrides the stored login
+ * @returns {Promise<import("quorate-api").Schemas["ArchivedTopics"]>}
+ */
+export const fetchTopics = (search, signal, authorization) => read("topics", { search }, signal, authorization);
+
+/**
+ * Plots a source. The returned `field` is null if the source names none, and no reading has a number.
+ * @param {import("./link.js").Source} source
+ * @param {Times} times
+ * @param {number} steps
+ * @param {AbortSignal} signal
+ * @returns {Promise<{ field: string | null, plot: Plot }>}
+ */
+export async function fetchPlot({ topic, field }, { since, until }, steps, signal) {
+  field ??= measuredFirst((await read("plot", { topic, since, until }, signal)).fields).at(0) ?? null;
+  // Even without a field, the warnings tell whether there are readings.
+  return { field, plot: await read("plot", { topic, field: field ?? "", since, until, steps: `${steps}` }, signal) };
+}
+
+/**
+ * All readings of `topics` as CSV. It resolves only after the last byte, so a file is never incomplete.
+ * @param {string[]} topics at least one
+ * @param {{ since: string, until: string }} times
+ * @param {AbortSignal} signal
+ * @returns {Promise<Blob>}
+ */
+export async function fetchReadings(topics, times, signal) {
+  const query = new URLSearchParams({ ...times, all_fields: "true", verbatim: "true" });
+  for (const topic of topics) query.append("filter", topic);
+  const response = await request("archive/readings", { query, authorization: storedAuthorization(), signal });
+  return response.blob().catch(cause => {
+    throw new RequestError("the download was interrupted", { cause });
+  });
+}
