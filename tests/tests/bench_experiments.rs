@@ -49,6 +49,13 @@ fn sensors_are_measured_on_sd_cards() {
     }
 }
 
+/// `bench --archive` fails unless each query has the expected number of readings.
+#[test]
+fn queries_of_the_archive_are_measured() {
+    let rows = rows(&["--archive", "100000", "--only", "queries", "--settle", "0"]);
+    assert!(format!("{rows:?}").contains("100000"), "{rows:?}");
+}
+
 /// `bench --export` fails unless each export has the expected number of rows.
 #[test]
 fn exports_are_measured() {

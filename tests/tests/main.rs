@@ -2,6 +2,7 @@
 //!
 //! `cargo test` runs a few tests of each kind. `QUORATE_CAMPAIGN=full cargo test` adds the others.
 
+mod archive;
 mod check_command;
 mod clients;
 mod cluster;

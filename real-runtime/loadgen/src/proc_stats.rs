@@ -40,6 +40,16 @@ pub fn peak(process: u32) -> Result<u64, Failure> {
     memory(process, "VmHWM:")
 }
 
+/// The bytes that the process has sent to storage.
+///
+/// # Errors
+/// If there is no such process.
+pub fn written(process: u32) -> Result<u64, Failure> {
+    let text = read(process, "io")?;
+    let bytes = text.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
+    bytes.ok_or_else(|| parse_error(process, "io"))
+}
+
 /// Describes the host's core count and CPU model, to give context to results.
 pub fn host_description() -> String {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);

@@ -54,6 +54,10 @@ struct Args {
     #[arg(long, value_name = "MESSAGES", value_delimiter = ',', value_parser = at_least(10_000))]
     #[arg(action = ArgAction::Set)]
     export: Option<Vec<u32>>,
+    /// Instead measure the archive's queries on this many readings, and its cost for each reading
+    #[arg(long, value_name = "READINGS", value_delimiter = ',', value_parser = at_least(100_000))]
+    #[arg(action = ArgAction::Set)]
+    archive: Option<Vec<u32>>,
     /// Instead compare durable sessions with other brokers (3 rounds by default)
     #[arg(long)]
     durable: bool,
@@ -126,7 +130,7 @@ struct Args {
     /// Time in which a device of the lab must publish again
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = at_least(1))]
     deadline: u32,
-    /// Time for a cluster to balance its leaders (durable, scaling, backlog, storm, lab)
+    /// Time for a cluster to balance its leaders (durable, scaling, backlog, storm, lab, archive)
     #[arg(long, value_name = "SECONDS", default_value_t = 15)]
     settle: u32,
     /// Measure only the brokers or scenarios whose name contains NAME
@@ -174,6 +178,7 @@ impl Args {
             Args { held: Some(counts), .. } => Experiment::LargeState(counts.clone()),
             Args { backup: Some(counts), .. } => Experiment::Backup(counts.clone()),
             Args { export: Some(sizes), .. } => Experiment::Export(sizes.clone()),
+            Args { archive: Some(sizes), .. } => Experiment::Archive(sizes.clone()),
             Args { durable: true, .. } => Experiment::Durable,
             Args { sensors: true, .. } => Experiment::Sensors {
                 budgets_ms: self.latency_budget_ms.clone(),

@@ -34,6 +34,6 @@ pub use access::calls::ReloadFiles;
 pub use access::password_tags::PasswordTagSync;
 pub use access_control::{Guard, SharedGuard};
 pub use activity::file::ActivityFile;
-pub use archive::await_initial_filters;
+pub use archive::{ArchiveFile, await_initial_filters};
 pub use balancing::ROUND_INTERVAL;
 pub use server::start;

@@ -53,7 +53,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// shuts down. The caller must hold the lock on the data directory.
 ///
 /// Returns the admin socket's file, if it could be created, the handle that copies the other members'
-/// password caches, and the file of the activity records.
+/// password caches, and the files of the activity records and of the archive.
 pub fn start<L: Listener<Stream: Stream> + 'static>(
     node: &ProductionNode,
     net: &ProductionNet,
@@ -61,7 +61,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     secret: Secret,
     guard: SharedGuard,
     listeners: Vec<L>,
-) -> (Option<SocketFile>, Rc<PasswordTagSync>, Rc<ActivityFile>) {
+) -> (Option<SocketFile>, Rc<PasswordTagSync>, Rc<ActivityFile>, super::ArchiveFile) {
     let activity_file = ActivityFile::start(node, &config.data);
     node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret.clone());
@@ -81,7 +81,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     super::access::start(&server);
     let password_tags = PasswordTagSync::start(&server, secret);
     super::balancing::start(&server);
-    super::archive::start(&server);
+    let archive_file = super::archive::start(&server);
     let replicating = server.clone();
     spawn_local(async move { replicating.activity.run(&replicating.cluster).await });
     let router = Rc::new(Router::new(server.clone()));
@@ -95,7 +95,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
             router.clone(),
         ));
     }
-    (serve_socket(server, router), password_tags, activity_file)
+    (serve_socket(server, router), password_tags, activity_file, archive_file)
 }
 
 fn serve_socket(server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {

@@ -433,6 +433,15 @@ impl Store {
         self.connection.prepare_cached(find)?.exists((topic, row.arrived_ms, &row.payload[..]))
     }
 
+    /// Merges, and moves SQLite's log into the file, so that a copy of the file alone has all rows.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn checkpoint(&mut self) -> Result<(), ArchiveError> {
+        self.merge()?;
+        Ok(self.connection.execute_batch("PRAGMA wal_checkpoint(PASSIVE)")?)
+    }
+
     /// Moves the staged rows to `messages`, where queries find them.
     ///
     /// # Errors

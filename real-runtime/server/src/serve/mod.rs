@@ -307,7 +307,7 @@ async fn serve(
     node.borrow_mut().set_dashboards(dashboards);
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
     let guard = Rc::new(RefCell::new(monitoring));
-    let (admin_socket, password_tags, activity_file) =
+    let (admin_socket, password_tags, activity_file, archive_file) =
         admin_api::start(&node, net, config, secret.clone(), guard.clone(), monitoring_listeners);
     watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
@@ -372,6 +372,7 @@ async fn serve(
     node.borrow_mut().close_audit();
     outcome.map_err(|error| run_failure(config, &error))?;
     activity_file.close().await;
+    archive_file.close().await;
     history_lock.wait().await;
     disk.map_or(Ok(()), DiskThread::close).map_err(|error| disk_failure(config, &error))?;
     tracing::info!(

@@ -54,6 +54,8 @@ pub(crate) enum Experiment {
     Backup(Vec<u32>),
     /// Measures `quorate export`, once for each of the given numbers of recorded messages.
     Export(Vec<u32>),
+    /// Measures the archive's queries for each of the given numbers of readings, and its cost for each reading.
+    Archive(Vec<u32>),
     /// The cost of a delivery to a durable session, in Quorate and in other brokers.
     Durable,
     /// The cost and the latency of a sensor's reading, in Quorate and in the replicated peers.
@@ -165,6 +167,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
         Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
         Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
         Experiment::Export(sizes) => export::run(options, sizes),
+        Experiment::Archive(sizes) => runtime.block_on(large_state::archive::run(options, sizes)),
         Experiment::Durable => runtime.block_on(timed::durable::run(options)),
         Experiment::Sensors { budgets_ms, baseline, time, has_sd_cards } => {
             let baseline = baseline.as_deref();

@@ -77,4 +77,10 @@ cases! {
         Moved 5 "a moved client was movable",
         Balanced 1 "balancing converges and stops",
     }
+    216 "ArchiveIsComplete" {
+        Exported 5 "an export has each acknowledged reading once",
+        Answered 2 "an undisturbed node answers an export",
+        Deleted 1 "a deleted reading does not return",
+        CopiesEqual 1 "all copies of the archive become equal",
+    }
 }

@@ -59,7 +59,28 @@ pub(super) async fn http(
     let mut headers = [httparse::EMPTY_HEADER; 32];
     let mut parsed = httparse::Response::new(&mut headers);
     let httparse::Status::Complete(length) = parsed.parse(&response).ok()? else { return None };
-    Some((parsed.code?, response[length..].to_vec()))
+    let is_chunked =
+        parsed.headers.iter().any(|header| header.name.eq_ignore_ascii_case("transfer-encoding"));
+    Some((
+        parsed.code?,
+        if is_chunked { join_chunks(&response[length..])? } else { response[length..].to_vec() },
+    ))
+}
+
+/// Decodes a chunked body. `None` if it is cut off.
+fn join_chunks(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    loop {
+        let httparse::Status::Complete((start, size)) = httparse::parse_chunk_size(rest).ok()? else {
+            return None;
+        };
+        if size == 0 {
+            return Some(body);
+        }
+        let end = start + usize::try_from(size).ok()?;
+        body.extend_from_slice(rest.get(start..end)?);
+        rest = rest.get(end + "\r\n".len()..)?;
+    }
 }
 
 /// Calls a route below `/api/v1` as the administrator.

@@ -16,7 +16,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// The wall clock at the start of a run, in Unix milliseconds.
-const EPOCH_MS: u64 = 1_800_000_000_000;
+pub(super) const EPOCH_MS: u64 = 1_800_000_000_000;
 
 pub(super) struct SimulatedHost<N> {
     pub(super) world: Rc<World>,

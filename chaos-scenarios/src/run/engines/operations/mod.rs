@@ -7,6 +7,7 @@
 mod access;
 mod alert_causes;
 mod alerts;
+mod archive;
 mod balancing;
 mod cases;
 mod client;
@@ -101,6 +102,7 @@ async fn drive(world: Rc<World>) {
     access::start(&world);
     alert_causes::start(&world);
     devices::start(&world);
+    let archive = archive::Workload::start(&world);
     let fleet = balancing::Fleet::start(&world);
     nemesis::run(&world, FAULTS_END_MS).await;
     world.note("the faults and changes end");
@@ -110,5 +112,8 @@ async fn drive(world: Rc<World>) {
     fleet.check_convergence().await;
     pause(end.saturating_sub(world.now())).await;
     alerts::check_history(&world).await;
+    if let Some(archive) = archive {
+        archive.check_copies().await;
+    }
     world.is_over.set(true);
 }

@@ -44,6 +44,7 @@ member_calls! {
     FetchRows "archive_rows" -> String,
     ImportRows "archive_import" -> Option<Imported>,
     ImportCoverage "archive_coverage" -> (),
+    PassBarrier "archive_barrier" -> bool,
     AwaitPurge "archive_await_purge" -> bool,
     Prepare "archive_prepare" -> Option<super::routing::Readiness>,
     StartQuery "archive_start_query" -> Result<(), super::queries::QueryFailure>,
@@ -163,6 +164,17 @@ impl ImportCoverage {
         // A new copy records its first gap only when it subscribes.
         barrier::pass(server, BARRIER_TIMEOUT).await?;
         server.write_archive(move |store| store.reconcile(Some(&self.0), false)).await
+    }
+}
+
+/// Waits until a holder has the subscriptions of the policy, and has stored its queue. Returns whether its copy is
+/// then complete.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PassBarrier;
+
+impl PassBarrier {
+    async fn run(self, server: &Server) -> Result<bool, String> {
+        barrier::pass(server, BARRIER_TIMEOUT / 2).await.map(|()| server.archive_problem().is_none())
     }
 }
 

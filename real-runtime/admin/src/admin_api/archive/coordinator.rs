@@ -1,7 +1,7 @@
 //! Changes the policy without an operator: its holders, the start of its filters, and its time of retention.
 //! Also keeps the archive's queues out of the space that other sessions need.
 
-use super::calls::FetchStatus;
+use super::calls::{FetchStatus, PassBarrier};
 use super::{TICK, now_ms};
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
@@ -183,6 +183,28 @@ pub(in crate::admin_api) async fn confirm_filters(server: &Server) -> Result<boo
     Ok(true)
 }
 
+/// Waits until no queue gets the readings of a removed filter. Returns the holders whose queues still do.
+///
+/// An absent holder cannot unsubscribe, so it loses its session, and later fetches the readings of a complete copy.
+pub(in crate::admin_api) async fn confirm_removal(server: &Server) -> Result<Vec<NodeId>, AdminError> {
+    let responses = server.cluster.call_all(&PassBarrier).await;
+    let passed: BTreeMap<NodeId, bool> =
+        responses.into_iter().filter_map(|(node, it)| Some((node, it.ok()?))).collect();
+    let mut absent = Vec::from_iter(server.archive_policy().iter().flat_map(|policy| super::holders(policy)));
+    absent.retain(|holder| !passed.contains_key(holder));
+    if passed.values().any(|is_complete| *is_complete) {
+        for holder in absent.drain(..) {
+            delete_session(server, holder).await?;
+        }
+    }
+    Ok(absent)
+}
+
+async fn delete_session(server: &Server, holder: NodeId) -> Result<(), AdminError> {
+    let command = Command::DeleteSession { client_id: session_name(holder).into() };
+    Node::execute_command(server.cluster.node(), command).await.map(drop)
+}
+
 /// The next holders. A member that no longer serves keeps its copy until another one is complete.
 fn plan_holders(
     current: &[u32],
@@ -244,8 +266,7 @@ async fn limit_queues(server: &Server) -> Result<(), AdminError> {
             update(server, &|_| {}).await?;
         }
         if is_too_large || server.archive_policy().is_some_and(|policy| !policy.holders.contains(&holder.0)) {
-            Node::execute_command(node, Command::DeleteSession { client_id: session_name(holder).into() })
-                .await?;
+            delete_session(server, holder).await?;
         }
     }
     Ok(())

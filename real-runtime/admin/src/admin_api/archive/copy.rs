@@ -85,8 +85,27 @@ impl LocalCopy {
         LocalCopy { location, store: Arc::default(), state: RefCell::default(), is_suspect: false.into() }
     }
 
+    pub(super) fn file(&self) -> ArchiveFile {
+        ArchiveFile(self.store.clone())
+    }
+
     pub(super) fn state(&self) -> Ref<'_, CopyState> {
         self.state.borrow()
+    }
+}
+
+/// The handle with which a stopping node closes its copy.
+pub struct ArchiveFile(Arc<Mutex<Option<Store>>>);
+
+impl ArchiveFile {
+    /// Leaves a single file, and lets no later job open it again.
+    pub async fn close(self) {
+        let mut slot = self.0.lock_owned().await;
+        let Some(mut store) = slot.take() else { return };
+        if let Ok(Err(error)) = spawn_blocking(move || store.checkpoint()).await {
+            tracing::error!(name: "archive_failed", target: "storage", "cannot close the archive: {error}");
+        }
+        std::mem::forget(slot);
     }
 }
 

@@ -27,7 +27,7 @@ pub(super) async fn run(server: Rc<Server>) {
         archive.queries.expire();
         // The copy reports each failure itself.
         while server.write_archive(Store::purge_step).await == Ok(true) {}
-        if merged_at.elapsed() >= MERGE_INTERVAL && server.write_archive(Store::merge).await.is_ok() {
+        if merged_at.elapsed() >= MERGE_INTERVAL && server.write_archive(Store::checkpoint).await.is_ok() {
             merged_at = Instant::now();
         }
         remove_damaged_file(&server).await;

@@ -19,6 +19,8 @@ mod recording;
 mod repair;
 pub(super) mod routing;
 
+pub use copy::ArchiveFile;
+
 use super::state::Server;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
@@ -115,9 +117,9 @@ impl Server {
 }
 
 /// Starts the tasks. They sleep until the cluster has an archive.
-pub(super) fn start(server: &Rc<Server>) {
+pub(super) fn start(server: &Rc<Server>) -> ArchiveFile {
     calls::register(server);
-    let server = server.clone();
+    let (server, file) = (server.clone(), server.archive.copy.file());
     spawn_local(async move {
         let settings_changed = server.cluster.node().borrow().settings_changed();
         let has_setting = || archive::policy(&server.cluster.node().borrow().settings()).is_some();
@@ -137,6 +139,7 @@ pub(super) fn start(server: &Rc<Server>) {
             server.archive.changed.notify_waiters();
         }
     });
+    file
 }
 
 /// Waits until a new cluster records its `archive.initial_filters`, so that it misses no early reading.

@@ -2,6 +2,7 @@
 //! subscriptions. Reports the CPU time per publish, memory and disk usage, client latency during a
 //! snapshot, and restart time.
 
+pub(super) mod archive;
 pub(super) mod backlog;
 pub(super) mod backup;
 mod bystander;

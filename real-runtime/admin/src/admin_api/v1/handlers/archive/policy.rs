@@ -99,7 +99,7 @@ pub(in crate::admin_api::v1) async fn remove(
     (): (),
 ) -> Changed {
     parse_filter(&call, &filter)?;
-    change(&call, None, &|policy| {
+    let mut changed = change(&call, None, &|policy| {
         let index = policy.filters.iter().position(|it| it.filter == filter);
         let index =
             index.ok_or_else(|| ApiError::not_found("`quorate archive` does not list this filter"))?;
@@ -107,8 +107,11 @@ pub(in crate::admin_api::v1) async fn remove(
         policy.removed_filters.drain(..policy.removed_filters.len().saturating_sub(REMOVED_FILTERS_MAX));
         Ok(())
     })
-    .await
-    .map(Json)
+    .await?;
+    for node in coordinator::confirm_removal(&call.server).await? {
+        changed.warnings.push(format!("node {node} archives these topics until it responds again"));
+    }
+    Ok(Json(changed))
 }
 
 pub(in crate::admin_api::v1) async fn delete(

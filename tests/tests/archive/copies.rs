@@ -1,0 +1,133 @@
+//! The copies under faults, at their budget, and under changes of the policy.
+
+use super::{await_copies, exported, numbers, publish, start};
+use std::fs;
+use std::path::PathBuf;
+use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, v5};
+
+fn file_of(nodes: &Cluster, node: u8) -> PathBuf {
+    let id = &nodes.json(&format!("archive --config {node}.toml"))["policy"]["id"];
+    nodes.path(&format!("{node}/archive/archive-{}.db", id.as_str().expect("the cluster has an archive")))
+}
+
+#[test]
+fn a_deleted_damaged_or_outdated_file_is_repaired_while_recording_goes_on() {
+    let mut nodes = start(3, "");
+    publish(&nodes, 1, 0..2_000, 100);
+    await_copies(&nodes, 1, 3, 2_000);
+    let [first, second, third] = [1, 2, 3].map(|node| file_of(&nodes, node));
+    nodes.stop(3);
+    let outdated = fs::read(&third).unwrap();
+    nodes.start_nodes(&[3]);
+
+    fs::remove_dir_all(first.parent().unwrap()).unwrap();
+    publish(&nodes, 1, 2_000..3_000, 100);
+    await_copies(&nodes, 1, 3, 3_000);
+
+    nodes.stop(2);
+    let mut bytes = fs::read(&second).unwrap();
+    bytes[100_000..140_000].fill(0xA5);
+    fs::write(&second, bytes).unwrap();
+    publish(&nodes, 1, 3_000..3_100, 100);
+    nodes.start_nodes(&[2]);
+    // A query that meets the damage fails, and starts the repair.
+    eventually(|| {
+        let export = nodes.run("export --config 2.toml --format jsonl --raw");
+        assert!(
+            !export.status.success() || numbers(&export.stdout) == Vec::from_iter(0..3_100),
+            "{}",
+            export.stderr
+        );
+        export.status.success()
+    });
+    await_copies(&nodes, 1, 3, 3_100);
+
+    nodes.stop(3);
+    fs::write(&third, outdated).unwrap();
+    nodes.start_nodes(&[3]);
+    assert_eq!(exported(&nodes, 3), Vec::from_iter(0..3_100));
+    await_copies(&nodes, 1, 3, 3_100);
+}
+
+#[test]
+fn at_its_budget_the_archive_has_a_gap_and_an_offline_logger_loses_nothing() {
+    let mut nodes = start(3, "archive.size_max_mib = 1\nbacklog.when_full = 'refuse'");
+    let mut logger = Client::connect(nodes.address(2), v5("logger").durable());
+    logger.subscribe("lab/#");
+    logger.disconnect();
+    publish(&nodes, 1, 0..5_000, 1_000);
+    let export = nodes.run("export --config 3.toml --format jsonl --raw").assert_success();
+    assert!(export.stderr.contains("disk budget, so messages from"), "{}", export.stderr);
+    let kept = numbers(&export.stdout).len();
+    assert!((200..1_500).contains(&kept), "{kept}");
+    nodes.process(1).expect_log("the archive has reached its disk budget");
+
+    let mut logger = Client::connect(nodes.address(3), v5("logger").durable());
+    let mut next = || String::from_utf8_lossy(&logger.take_message().payload).trim().parse::<u32>().unwrap();
+    let mut received = Vec::from_iter((0..5_000).map(|_| next()));
+    received.sort_unstable();
+    assert_eq!(received, Vec::from_iter(0..5_000));
+
+    nodes.succeed("archive --config 1.toml delete lab/# --yes");
+    publish(&nodes, 1, 5_000..5_010, 1);
+    assert_eq!(
+        numbers(&nodes.succeed("export --config 2.toml --format jsonl --raw")),
+        Vec::from_iter(5_000..5_010)
+    );
+    nodes.process(1).expect_log("resolved: the archive has reached its disk budget");
+}
+
+#[test]
+fn a_deletion_reaches_a_stopped_copy_and_removing_a_filter_deletes_nothing() {
+    let mut nodes = start(3, "");
+    publish(&nodes, 1, 0..70, 1);
+    await_copies(&nodes, 1, 3, 70);
+    nodes.stop(3);
+    nodes.run("archive --config 1.toml delete lab/0").assert_error(2, "--yes");
+    nodes.succeed("archive --config 1.toml delete lab/0 --yes");
+    nodes.succeed("archive --config 1.toml remove lab/#");
+    publish(&nodes, 1, 70..140, 1);
+    nodes.start_nodes(&[3]);
+    await_copies(&nodes, 1, 3, 60);
+    assert_eq!(exported(&nodes, 3), Vec::from_iter((0..70).filter(|number| number % 7 != 0)));
+
+    nodes.run("archive --config 1.toml add lab/# --keep 1s").assert_error(2, "older than 1s");
+    nodes.succeed("archive --config 1.toml add lab/# --keep 1s --yes");
+    await_copies(&nodes, 1, 3, 0);
+}
+
+#[test]
+fn the_last_complete_copy_is_protected() {
+    let mut nodes =
+        Cluster::builder(3).shards(4).config("archive.directory = '../disk-{node}/archive'").start();
+    // The disks of the other two members are not mounted.
+    fs::create_dir(nodes.path("disk-1")).unwrap();
+    nodes.succeed("archive --config 1.toml add lab/#");
+    publish(&nodes, 2, 0..50, 1);
+    assert_eq!(exported(&nodes, 3), Vec::from_iter(0..50));
+    poll_until(|| nodes.members(2, "safe-to-stop 1").stderr, |text| text.contains("the only complete copy"));
+    nodes.members(2, "replace 1 4 127.0.0.1:1").assert_error(1, "--lose-archive");
+
+    fs::create_dir(nodes.path("disk-2")).unwrap();
+    nodes.members(2, "safe-to-stop 1 --wait --timeout 60").assert_success();
+    nodes.kill(1);
+    assert_eq!(exported(&nodes, 3), Vec::from_iter(0..50));
+}
+
+#[test]
+fn without_a_quorum_an_export_needs_the_consent_to_be_partial() {
+    let mut nodes = start(3, "");
+    publish(&nodes, 1, 0..10, 1);
+    await_copies(&nodes, 1, 3, 10);
+    [2, 3].into_iter().for_each(|node| nodes.kill(node));
+    nodes.run("export --config 1.toml -o all.csv").assert_error(1, "--partial");
+    assert!(!nodes.path("all.csv").exists());
+    let export = nodes.run("export --config 1.toml --format jsonl --raw --partial").assert_success();
+    assert!(numbers(&export.stdout).len() == 10 && export.stderr.contains("may be missing"), "{export:?}");
+}
+
+#[test]
+fn a_federation_refuses_an_archive() {
+    let nodes = Cluster::builder(2).cluster_options("architecture = 'flooding'").start();
+    nodes.run("archive --config 1.toml add lab/#").assert_error(1, "quorate recorder");
+}

@@ -1,0 +1,79 @@
+//! Tests the archive on real nodes.
+
+#[cfg(full_campaign)]
+mod access;
+#[cfg(full_campaign)]
+mod copies;
+#[cfg(full_campaign)]
+mod lost_machines;
+#[cfg(full_campaign)]
+mod transfers;
+
+use serde_json::Value;
+use std::ops::Range;
+use tests::{Client, Cluster, poll_until, qos1, v5};
+
+/// Starts a cluster, or a standalone node if `count` is 1, that archives `lab/#`.
+fn start(count: u8, config: &str) -> Cluster {
+    let nodes = Cluster::builder(count).standalone_if_single().shards(4).config(config).start();
+    nodes.succeed("archive --config 1.toml add lab/#");
+    nodes
+}
+
+/// Publishes the `numbers` to seven topics, each padded to `bytes`.
+fn publish(nodes: &Cluster, node: u8, numbers: Range<u32>, bytes: usize) {
+    let messages = numbers.map(|number| qos1(&format!("lab/{}", number % 7), format!("{number:<bytes$}")));
+    let mut sensor = Client::when_available(nodes.address(node), &v5("sensor"));
+    sensor.publish_batches(50, messages).expect("the node accepts all readings");
+}
+
+/// The sorted numbers in an export of `node`, which has no warning.
+#[track_caller]
+fn exported(nodes: &Cluster, node: u8) -> Vec<u32> {
+    let output = nodes.run(&format!("export --config {node}.toml --format jsonl --raw")).assert_success();
+    assert_eq!(output.stderr, "");
+    numbers(&output.stdout)
+}
+
+fn numbers(lines: &str) -> Vec<u32> {
+    let number = |line: &str| {
+        let row: Value = serde_json::from_str(line).expect(line);
+        row["payload"].to_string().trim_matches(['"', ' ']).parse().expect(line)
+    };
+    let mut numbers = Vec::from_iter(lines.lines().map(number));
+    numbers.sort_unstable();
+    numbers
+}
+
+/// Waits until all `copies` are complete, and have `readings` readings and no gap.
+#[track_caller]
+fn await_copies(nodes: &Cluster, node: u8, copies: usize, readings: u32) {
+    let is_whole = |copy: &Value| {
+        let status = &copy["status"];
+        status["readings"] == readings
+            && status["problem"].is_null()
+            && status["gaps"] == serde_json::json!([])
+    };
+    poll_until(
+        || nodes.json(&format!("archive --config {node}.toml"))["copies"].take(),
+        |found| found.as_array().is_some_and(|found| found.len() == copies && found.iter().all(is_whole)),
+    );
+}
+
+#[test]
+fn each_node_exports_the_same_readings_also_after_the_loss_of_another() {
+    let mut nodes = start(3, "");
+    publish(&nodes, 1, 0..300, 1);
+    let exports =
+        [1, 2, 3].map(|node| nodes.succeed(&format!("export --config {node}.toml lab/+ --properties")));
+    assert!(
+        exports[0].lines().count() == 301 && exports.iter().all(|export| *export == exports[0]),
+        "{exports:?}"
+    );
+    await_copies(&nodes, 2, 3, 300);
+    assert_eq!(nodes.json("sessions list --config 1.toml")["total"], 0, "the archive's sessions are hidden");
+
+    publish(&nodes, 1, 300..400, 1);
+    nodes.wipe(1);
+    assert_eq!(exported(&nodes, 2), Vec::from_iter(0..400));
+}
