@@ -10,7 +10,7 @@ use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The sections and options that `real-runtime` implements. The deterministic simulator does not run it.
-const OF_THE_RUNTIME: &str = "listen data allow_anonymous password_file audit_file environment tls websocket \
+const OF_THE_RUNTIME: &str = "listen data allow_anonymous password_file audit_file archive environment tls websocket \
     listener monitoring admin.token_file alerts backup webhooks email log auth net proxy balancing recovery \
     storage.sync_delay_max_ms storage.queue_bytes_max protection.connections_per_address_max \
     protection.connects_per_second_max cluster.name cluster.node cluster.listen cluster.members \

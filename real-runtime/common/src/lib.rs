@@ -25,5 +25,6 @@ pub mod svg;
 pub mod table;
 pub mod text_file;
 pub mod toml_depth;
+pub mod version;
 
 mod compat;

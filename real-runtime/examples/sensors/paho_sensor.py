@@ -5,6 +5,7 @@ usage: python3 paho_sensor.py [SETTINGS [HOST:PORT ...]]
 
 import itertools
 import json
+import os
 import queue
 import random
 import signal
@@ -130,9 +131,16 @@ def log(line: str) -> None:
     sys.stderr.write(line + "\n")  # Unlike `print`, one write cannot interleave with the other thread's.
 
 
-def main(path: str = "sensor.json", *brokers: str) -> None:
+def find(name: str, beside: str) -> str:
+    """A relative path starts in the working directory, or else in the directory of the file `beside`."""
+    return name if os.path.exists(name) else os.path.join(os.path.dirname(beside), name)
+
+
+def main(path: str = find("sensor.json", __file__), *brokers: str) -> None:
     with open(path) as file:
         settings = json.load(file)
+    if settings["ca_file"] is not None:
+        settings["ca_file"] = find(settings["ca_file"], path)
     addresses = list(brokers or settings["brokers"])
     if not addresses or not all(":" in one and one.split(":")[-1].isdigit() for one in addresses):
         sys.exit(f"give each broker as HOST:PORT, such as 192.0.2.1:8883, not {addresses}")

@@ -169,7 +169,7 @@ fn describe_deletion(Deletion { filter, since_ms, until_ms }: &Deletion) -> Stri
     format!("the readings of {filter}{since} until {until}")
 }
 
-fn retention(keep_s: Option<u32>) -> String {
+pub(super) fn retention(keep_s: Option<u32>) -> String {
     keep_s
         .map_or_else(|| "for ever".to_owned(), |seconds| format!("for {}", duration::format(seconds.into())))
 }

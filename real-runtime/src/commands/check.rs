@@ -20,13 +20,16 @@ use std::path::{Path, PathBuf};
 #[derive(Args)]
 pub(crate) struct Options {
     /// The configuration file; referenced files are also checked
-    #[arg(value_name = "FILE")]
-    config: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present = "config")]
+    file: Option<PathBuf>,
+    /// The same as FILE, as `quorate serve` spells it
+    #[arg(long, value_name = "FILE", conflicts_with = "file")]
+    config: Option<PathBuf>,
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    run(&options.config)
+    run(options.file.as_ref().or(options.config.as_ref()).expect("one of the two is required"))
 }
 
 /// Checks the configuration at `path`, and prints what a node would do with it. Changes nothing on

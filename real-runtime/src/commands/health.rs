@@ -33,8 +33,12 @@ pub(crate) struct Options {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(Options { admin }: &Options) -> Result<(), Failure> {
-    let nodes = node_selector::find(&admin.connection, Role::Monitor)
-        .map_err(|error| Failure::run(error.to_string()));
+    // The probe needs no token, so any local listener will do.
+    let is_selected = node_selector::has_options(&admin.connection)
+        || node_selector::connection_file(&admin.connection).is_some();
+    let local = if is_selected { None } else { node_selector::local_listener() };
+    let nodes = local.map_or_else(|| node_selector::find(&admin.connection, Role::Monitor), Ok);
+    let nodes = nodes.map_err(|error| Failure::run(error.to_string()));
     print_verdict(admin.format, "is_ready", "ready", nodes.and_then(|nodes| run(&nodes)))
 }
 

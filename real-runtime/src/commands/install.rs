@@ -178,12 +178,7 @@ fn check_installed(path: &Path, new: &Config) -> Result<bool, Failure> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(true),
         text => text.map_err(|error| cannot("read", path, &error))?,
     };
-    let is_default = |mut file: DocumentMut| {
-        // The packages of earlier releases lack this section.
-        file.remove("validation");
-        file.len() == 1 && file.get("data").and_then(|data| data.as_str()) == Some(STATE_DIR)
-    };
-    if text.parse().is_ok_and(is_default) {
+    if is_package_default(&text) {
         return Ok(true);
     }
     let old = Source::from_text(path, text).without_resolving_paths().for_admin_command().parse()?;
@@ -203,6 +198,22 @@ fn check_installed(path: &Path, new: &Config) -> Result<bool, Failure> {
     )))
 }
 
+/// Whether `text` is the configuration that the package installs.
+pub(super) fn is_package_default(text: &str) -> bool {
+    text.parse().is_ok_and(|mut file: DocumentMut| {
+        // The packages of earlier releases lack this section.
+        file.remove("validation");
+        file.len() == 1 && file.get("data").and_then(|data| data.as_str()) == Some(STATE_DIR)
+    })
+}
+
+/// Whether two PEM files have a certificate in common. Each revocation changes the rest of a CA's file.
+pub(super) fn share_a_certificate(one: &[u8], other: &[u8]) -> bool {
+    let certificates = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).flatten().collect::<Vec<_>>();
+    let other = certificates(other);
+    certificates(one).iter().any(|certificate| other.contains(certificate))
+}
+
 /// Refuses a node of another cluster. All prepared clusters have the same name and node IDs, so only the CA
 /// and the secret tell clusters apart. An update may change one of the two.
 fn check_cluster(folder: &Path, target: &Path, config: &Config) -> Result<(), Failure> {
@@ -212,12 +223,7 @@ fn check_cluster(folder: &Path, target: &Path, config: &Config) -> Result<(), Fa
         let read = |dir: &Path| text_file::read_bytes(&dir.join(name.as_ref()?), FILE_BYTES_MAX).ok();
         read(folder).zip(read(target))
     };
-    // Compare only certificates, because each revocation changes the CA's file.
-    let certificates = |pem: &[u8]| CertificateDer::pem_slice_iter(pem).flatten().collect::<Vec<_>>();
-    let has_other_ca = versions(&cluster.ca).is_some_and(|(new, old)| {
-        let old = certificates(&old);
-        !certificates(&new).iter().any(|certificate| old.contains(certificate))
-    });
+    let has_other_ca = versions(&cluster.ca).is_some_and(|(new, old)| !share_a_certificate(&new, &old));
     if has_other_ca && versions(&cluster.secret_file).is_some_and(|(new, old)| new != old) {
         return Err(Failure::run(format!(
             "{} belongs to another cluster than the installed node, whose CA and secret both differ; if the \

@@ -7,7 +7,7 @@ use crate::commands::prepare::{DEFAULT_PORTS, Ports};
 use crate::commands::{members, saved_connection};
 use clap::{Args, value_parser};
 use quorate_common::address::{Address, Host};
-use quorate_common::config::{ClusterOptions, Config, Source};
+use quorate_common::config::{Config, Source};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
 use quorate_common::text_file;
@@ -92,15 +92,14 @@ pub fn run(args: &InviteArgs) -> Result<(), Failure> {
 
 /// Like [`run`]. With `connection` options, the token lists the current members instead of the founders.
 fn invite(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<(), Failure> {
+    print_line(&token(args, connection)?)
+}
+
+/// Issues a certificate for the new host, adds the host to the connection file, and returns its token.
+pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<String, Failure> {
     let (folder, host) = (&args.folder, args.host.to_string());
     let certs = folder.join("certs");
-    if !certs.join("ca.key").is_file() {
-        return Err(Failure::run(format!(
-            "{} has no CA key (certs/ca.key) to sign the new host's certificate; specify the directory \
-             that `quorate prepare` created",
-            folder.display()
-        )));
-    }
+    check_ca_key(folder)?;
     let member_dir = first_member_dir(folder)?;
     let source =
         Source::read(&member_dir.join("quorate.toml"))?.without_resolving_paths().for_admin_command();
@@ -147,23 +146,37 @@ fn invite(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<(
         shards: cluster.effective_shards(),
         replicas: cluster.replicas,
         members,
-        ports: ports(&config, cluster),
+        ports: ports(&config),
         host,
         ca_certificate: read("ca.crt")?,
         certificate: read(&format!("{name}.crt"))?,
         certificate_key: read(&format!("{name}.key"))?,
     };
     saved_connection::add_node(folder, &args.host.at(token.ports.monitoring))?;
-    print_line(&token.encode())
+    Ok(token.encode())
+}
+
+pub(super) fn check_ca_key(folder: &Path) -> Result<(), Failure> {
+    if !folder.join("certs/ca.key").is_file() {
+        return Err(Failure::run(format!(
+            "{} has no CA key (certs/ca.key) to sign the new host's certificate; specify the directory \
+             that `quorate prepare` created",
+            folder.display()
+        )));
+    }
+    Ok(())
 }
 
 /// The ports of an existing member, which the new member will use too.
-fn ports(config: &Config, cluster: &ClusterOptions) -> Ports {
+pub(super) fn ports(config: &Config) -> Ports {
     let clients = config.tls.as_ref().and_then(|tls| tls.listen.first());
     let monitoring = config.monitoring.as_ref().and_then(|monitoring| monitoring.listen.first());
     Ports {
         clients: clients.map_or(DEFAULT_PORTS.clients, Address::port),
-        members: cluster.listen_address().port(),
+        members: config
+            .cluster
+            .as_ref()
+            .map_or(DEFAULT_PORTS.members, |cluster| cluster.listen_address().port()),
         monitoring: monitoring.map_or(DEFAULT_PORTS.monitoring, Address::port),
     }
 }

@@ -5,6 +5,8 @@
 //! assembles the definitions and dispatches. The doc comments of options are their help texts.
 
 #[cfg(not(madsim))]
+mod add_sensor;
+#[cfg(not(madsim))]
 mod archive;
 mod backup;
 mod bench;
@@ -12,6 +14,8 @@ pub mod certs;
 pub mod check;
 mod completions;
 mod config;
+#[cfg(not(madsim))]
+mod deploy;
 pub mod dev;
 #[cfg(not(madsim))]
 mod export;
@@ -32,6 +36,7 @@ mod top;
 
 // Helper modules that several subcommands share.
 mod admin;
+mod advice;
 mod args;
 pub mod build_profile;
 mod help;
@@ -49,18 +54,19 @@ use quorate_server::{output, runtime};
 
 const EXAMPLES: &str = "\
     Examples:\n  quorate                                          run a local trial cluster\n  \
-    quorate passwd passwords alice                   create the first user\n  \
-    quorate prepare lab HOST1 HOST2 HOST3            create the files of a cluster\n  \
-    quorate serve --config quorate.toml              run a node, on each host\n  \
+    quorate deploy lab HOST1 HOST2 HOST3             install a cluster over SSH\n  \
+    quorate add-sensor lab freezer                   create a sensor's login and program\n  \
     export QUORATE_CONNECTION=lab/connection.toml    select that cluster\n  \
     quorate top                                      watch it\n  \
     quorate help members                             show the options of a command";
 
 /// The headings in `--help`, each with its first subcommand.
-const HEADINGS: [(&str, &str); 6] = [
-    ("Set up and run nodes", "dev"),
+const HEADINGS: [(&str, &str); 8] = [
+    ("Set up and maintain hosts over SSH", "deploy"),
+    ("Run nodes by hand", "dev"),
     ("Watch and maintain a cluster", "top"),
     ("Devices and messages", "devices"),
+    ("Keep and export readings", "archive"),
     ("Control access on a running cluster", "users"),
     ("Write local files", "passwd"),
     ("Tools", "bench"),
@@ -77,6 +83,18 @@ pub(crate) struct Cli {
 /// The subcommands, in the order of `--help`.
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    #[cfg(not(madsim))]
+    Deploy(deploy::create::Options),
+    #[cfg(not(madsim))]
+    Upgrade(deploy::rolling::UpgradeOptions),
+    #[cfg(not(madsim))]
+    Reboot(deploy::rolling::RebootOptions),
+    #[cfg(not(madsim))]
+    AddHost(deploy::joining::AddOptions),
+    #[cfg(not(madsim))]
+    ReplaceHost(deploy::joining::ReplaceOptions),
+    #[cfg(not(madsim))]
+    AddSensor(add_sensor::Options),
     Dev(dev::Options),
     Prepare(prepare::Options),
     Install(install::Options),
@@ -135,9 +153,10 @@ pub fn run() -> Result<(), Failure> {
 /// If the subcommand fails.
 pub fn run_with_version(version: &'static str) -> Result<(), Failure> {
     quorate_common::output::install_panic_hook();
+    quorate_common::version::set(version);
     match parse(command().version(version)) {
         Ok(cli) => dispatch(&cli),
-        Err(error) => Err(import_mosquitto::advice_for(&error).unwrap_or_else(|| error.exit())),
+        Err(error) => Err(advice::for_usage_error(&error).unwrap_or_else(|| error.exit())),
     }
 }
 
@@ -155,6 +174,18 @@ pub(crate) fn parse(definition: clap::Command) -> Result<Cli, clap::Error> {
 pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
     let Some(subcommand) = &cli.command else { return dev::run(&dev::DevArgs::default()) };
     match subcommand {
+        #[cfg(not(madsim))]
+        Command::Deploy(options) => deploy::create::execute(options),
+        #[cfg(not(madsim))]
+        Command::Upgrade(options) => deploy::rolling::upgrade(options),
+        #[cfg(not(madsim))]
+        Command::Reboot(options) => deploy::rolling::reboot(options),
+        #[cfg(not(madsim))]
+        Command::AddHost(options) => deploy::joining::add(options),
+        #[cfg(not(madsim))]
+        Command::ReplaceHost(options) => deploy::joining::replace(options),
+        #[cfg(not(madsim))]
+        Command::AddSensor(options) => add_sensor::execute(options),
         Command::Dev(options) => dev::execute(options),
         Command::Prepare(options) => {
             prepare::execute(options).inspect(|()| build_profile::note_unless_release())

@@ -2,8 +2,10 @@
 
 use crate::commands::dev;
 use crate::commands::dev::DevArgs;
-use crate::commands::saved_connection::SavedConnection;
+use crate::commands::runtime;
+use crate::commands::saved_connection::{self, SavedConnection};
 use clap::Args;
+use hyper::StatusCode;
 use quorate_admin::admin_api::client::{Client, ClientError};
 use quorate_admin::admin_api::failover::Nodes;
 use quorate_admin::admin_api::socket;
@@ -12,9 +14,11 @@ use quorate_common::admin_types::v1::Role;
 use quorate_common::config::{Config, MONITORING_PORT, MonitoringOptions, Source};
 use quorate_common::error::Failure;
 use std::env;
+use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::thread;
 use std::time::Duration;
 
 /// Connect timeout for probing a port. A closed loopback port refuses immediately, so a timeout
@@ -23,6 +27,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(100);
 const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), MONITORING_PORT);
 /// The environment variable that names the default connection file.
 const VARIABLE: &str = "QUORATE_CONNECTION";
+/// The files that select a cluster if nothing else does, in order.
+const DEFAULT_FILES: [&str; 3] = [saved_connection::FILE_NAME, "quorate.toml", "/etc/quorate/quorate.toml"];
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 const HEADING: &str = "Connection";
 
 /// The connection options. They are global, so a command with subcommands declares them once.
@@ -49,6 +56,12 @@ pub(crate) struct ConnectionOptions {
 }
 
 impl ConnectionOptions {
+    /// The same options with the connection file at `path`.
+    #[cfg(not(madsim))]
+    pub(super) fn with_connection(&self, path: PathBuf) -> Self {
+        ConnectionOptions { connection: Some(path), ..self.clone() }
+    }
+
     /// The same options for a user who logs in with a password, and may lack the token's file.
     #[cfg(not(madsim))]
     pub(super) fn without_token(&self) -> Result<Self, Failure> {
@@ -89,7 +102,9 @@ pub(super) fn connection_file(options: &ConnectionOptions) -> Option<PathBuf> {
 /// # Errors
 /// If an option is invalid, or a file or socket that it names cannot be used.
 pub(super) fn find(options: &ConnectionOptions, role: Role) -> Result<Nodes, Failure> {
+    let options = &with_default_file(options)?;
     if let Some(path) = options.config.as_ref() {
+        check_is_no_connection_file(path)?;
         // Clap detects no conflict between global options before and after a subcommand.
         if options.connection.is_some() {
             return Err(Failure::usage("--config and --connection both select a cluster; pass only one"));
@@ -117,6 +132,48 @@ pub(super) fn find(options: &ConnectionOptions, role: Role) -> Result<Nodes, Fai
     }
     let urls = vec![DEFAULT_ADDRESS.to_string()];
     with_overrides(options, SavedConnection { urls, token_file: None, ca_file: None })
+}
+
+/// `options` with a file of the working directory or of the installed node, if nothing else selects a node.
+pub(super) fn with_default_file(options: &ConnectionOptions) -> Result<ConnectionOptions, Failure> {
+    let is_denied =
+        |path: &Path| File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+    let found = DEFAULT_FILES.iter().map(Path::new).find(|path| path.is_file() || is_denied(path));
+    let Some(path) = found.filter(|_| !has_options(options) && connection_file(options).is_none()) else {
+        return Ok(options.clone());
+    };
+    // Released versions use a local node that needs no credentials.
+    if local_socket().is_some() || local_listener().is_some_and(|nodes| is_open(&nodes)) {
+        return Ok(options.clone());
+    }
+    if is_denied(path) {
+        let path = path.display();
+        return Err(Failure::run(format!(
+            "cannot read {path}; run this command with sudo, or pass --connection FILE"
+        )));
+    }
+    let (path, is_connection) = (Some(path.to_owned()), path.ends_with(saved_connection::FILE_NAME));
+    let (connection, config) = if is_connection { (path, None) } else { (None, path) };
+    Ok(ConnectionOptions { connection, config, ..options.clone() })
+}
+
+/// Whether a node answers without a token.
+fn is_open(nodes: &Nodes) -> bool {
+    // The caller may be inside a runtime already.
+    let ask =
+        || runtime::current_thread().ok()?.block_on(nodes.first().get("/api/cluster", OPEN_TIMEOUT)).ok();
+    let response = thread::scope(|scope| scope.spawn(ask).join().ok().flatten());
+    response.is_none_or(|response| response.status != StatusCode::UNAUTHORIZED)
+}
+
+/// Refuses a connection file in place of a configuration, whose errors would advise editing it.
+pub(super) fn check_is_no_connection_file(path: &Path) -> Result<(), Failure> {
+    match path.is_file() && SavedConnection::read(path).is_ok() {
+        true => {
+            Err(Failure::usage(format!("{} is a connection file; pass it with --connection", path.display())))
+        }
+        false => Ok(()),
+    }
 }
 
 /// The admin socket of a node with the default configuration, or of a node of `quorate dev`.

@@ -55,6 +55,13 @@ pub(crate) struct Options {
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let args = PasswdArgs::from_options(options);
+    let names_a_file = args.user == "passwords" || args.user.ends_with("/passwords");
+    if names_a_file && !args.file.exists() && args.file.components().count() == 1 {
+        let (file, user) = (args.file.display(), &args.user);
+        return Err(Failure::usage(format!(
+            "the file comes first, as in `quorate passwd {user} {file}`; to create a file named {file}, write ./{file}"
+        )));
+    }
     if options.scram { run_for_scram(&args) } else { run(&args) }
 }
 
@@ -117,7 +124,7 @@ fn prompt_twice(stdin: &Stdin, unchanged: &str) -> Result<Vec<u8>, Failure> {
     Ok(first)
 }
 
-fn prompt_once(stdin: &Stdin, prompt: &str) -> Result<Vec<u8>, Failure> {
+pub(super) fn prompt_once(stdin: &Stdin, prompt: &str) -> Result<Vec<u8>, Failure> {
     let echo_off = EchoOffGuard::new(stdin)?;
     let mut stderr = io::stderr();
     let written = stderr.write_all(prompt.as_bytes()).and_then(|()| stderr.flush());

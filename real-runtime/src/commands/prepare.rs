@@ -10,7 +10,6 @@
 //! ```
 
 use crate::commands::args::{Architecture, Replicas};
-use crate::commands::certs;
 use crate::commands::output::print_line;
 use crate::commands::saved_connection;
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -22,7 +21,7 @@ use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_common::text_file;
 use quorate_node::auth::Passwords;
-use quorate_node::certs::{CertsArgs, DAYS};
+use quorate_node::certs::{self, CertsArgs, DAYS};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -52,8 +51,13 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The default access rules, used if no rules file is given.
 const RULES: &str = "\
-# Each user may publish and subscribe under its own name, and subscribe under `public`. To change the rules
-# of all running nodes, use `quorate acl add`; `quorate acl list` shows the rules in effect.
+# Each user may publish and subscribe under `lab/NAME` and `NAME`, and subscribe under `public`. To change the
+# rules of all running nodes, use `quorate acl add`; `quorate acl list` shows the rules in effect.
+[[acl]]
+access = \"allow\"
+action = \"all\"
+filter = \"lab/%u/#\"
+
 [[acl]]
 access = \"allow\"
 action = \"all\"
@@ -97,7 +101,7 @@ pub(crate) struct Options {
         long = "acl",
         value_name = "FILE",
         help = "A file of [[acl]] rules, such as the output of `quorate import-acl`. By default each user \
-                may access the topics under its own name"
+                may access the topics under lab/NAME and under NAME"
     )]
     rules: Option<PathBuf>,
     #[command(flatten)]
@@ -108,6 +112,7 @@ pub(crate) struct Options {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    check_directory(&options.folder)?;
     let args = PrepareArgs {
         folder: options.folder.clone(),
         addresses: options.addresses.clone(),
@@ -116,6 +121,31 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     };
     let has_passwords = options.passwords.is_some() || args.passwords.symlink_metadata().is_ok();
     run_as(&args, options.architecture.or_default(), options.replicas.count, has_passwords)
+}
+
+/// Refuses a new directory that is named like a host, because the user has omitted the directory.
+pub(super) fn check_directory(folder: &Path) -> Result<(), Failure> {
+    let name = folder.to_string_lossy();
+    let is_host = name.parse::<std::net::IpAddr>().is_ok() || name.contains('@') && !name.contains('/');
+    match is_host && !folder.is_dir() {
+        true => Err(Failure::usage(format!(
+            "the first argument is a directory, such as `lab`, and the hosts follow; to name it {name}, write ./{name}"
+        ))),
+        false => Ok(()),
+    }
+}
+
+/// Silently writes a cluster with the default settings and no users, or a standalone node for one address. It keeps
+/// an existing CA, and replaces all other files.
+#[cfg(not(madsim))]
+pub(super) fn create_default(folder: &Path, addresses: &[Host]) -> Result<(), Failure> {
+    let architecture =
+        if addresses.len() == 1 { ArchitectureOption::Centralized } else { ArchitectureOption::default() };
+    let replicas =
+        check_architecture(architecture, addresses, None)?.unwrap_or(ClusterOptions::DEFAULT_REPLICAS);
+    let texts =
+        (1..=addresses.len()).map(|number| configuration(addresses, number, architecture, replicas, RULES));
+    write_nodes(folder, addresses, texts.collect(), &[("passwords".to_owned(), String::new())], |_| Ok(()))
 }
 
 /// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
@@ -160,7 +190,7 @@ fn run_as(
     for (text, number) in configurations.iter().zip(1..) {
         Source::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
     }
-    write_nodes(folder, &args.addresses, configurations, &[("passwords".to_owned(), passwords)])?;
+    write_nodes(folder, &args.addresses, configurations, &[("passwords".to_owned(), passwords)], print_line)?;
     print_line(
         "copy each node's directory to its host, and run `quorate serve --config quorate.toml` in it\n\
          to start a node at boot instead, run `sudo quorate install DIR` on its host",
@@ -208,7 +238,7 @@ pub(super) fn check_hosts(addresses: &[Host], replicas: Option<u8>) -> Result<u8
     if addresses.len() < NODES_MIN {
         return Err(Failure::usage(format!(
             "a cluster needs at least {NODES_MIN} hosts to tolerate a node failure; specify the address \
-             of each host"
+             of each host, after the directory"
         )));
     }
     check_distinct(addresses)?;
@@ -231,6 +261,7 @@ pub(super) fn write_nodes(
     addresses: &[Host],
     configurations: Vec<String>,
     shared: &[(String, String)],
+    report: fn(&str) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let random = || {
         new_secret().map_err(|error| {
@@ -243,7 +274,7 @@ pub(super) fn write_nodes(
         let host = host.to_string();
         format!("node-{number},{}", host.trim_end_matches('.'))
     });
-    certs::run(&CertsArgs { folder: certs.clone(), names: names.collect(), days: DAYS })?;
+    certs::issue(&CertsArgs { folder: certs.clone(), names: names.collect(), days: DAYS }, &report)?;
     for ((address, text), number) in addresses.iter().zip(configurations).zip(1..) {
         let name = format!("node-{number}");
         let node_dir = folder.join(&name);
@@ -267,12 +298,12 @@ pub(super) fn write_nodes(
             text_file::replace(&path, &text, 0o600)
                 .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))?;
         }
-        print_line(&format!("{}: the files for {address}", node_dir.display()))?;
+        report(&format!("{}: the files for {address}", node_dir.display()))?;
     }
     let monitoring: Vec<_> = addresses.iter().map(|host| host.at(DEFAULT_PORTS.monitoring)).collect();
     let connection = saved_connection::create(folder, &monitoring, &admin_token)?;
-    print_line(&format!("{}: for --connection or QUORATE_CONNECTION", connection.display()))?;
-    print_line(&login_advice(folder, &addresses[0]))
+    report(&format!("{}: for --connection or QUORATE_CONNECTION", connection.display()))?;
+    report(&login_advice(folder, &addresses[0]))
 }
 
 /// Explains how to log in to the dashboard of node 1, which runs on `host`.
@@ -401,7 +432,7 @@ mod tests {
             let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
             assert!(config.validation.refuse_control_characters);
             assert_eq!(config.cluster.expect("a cluster member").node, number);
-            assert_eq!(config.acl.len(), 2);
+            assert_eq!(config.acl.len(), 3);
         }
     }
 

@@ -71,9 +71,28 @@ pub(super) fn add_node(folder: &Path, address: &Address) -> Result<(), Failure> 
     if !path.exists() || SavedConnection::read(&path)?.urls.contains(&url) {
         return Ok(());
     }
+    edit_urls(folder, |urls| urls.push(url))
+}
+
+/// Removes the URLs of `host` from the connection file in `folder`, if that file exists.
+#[cfg(not(madsim))]
+pub(super) fn remove_host(folder: &Path, host: &quorate_common::address::Host) -> Result<(), Failure> {
+    let is_at_host = |url: &str| {
+        let address =
+            url.split_once("://").and_then(|(_, rest)| rest.trim_end_matches('/').parse::<Address>().ok());
+        address.is_some_and(|address| address.host() == *host)
+    };
+    edit_urls(folder, |urls| urls.retain(|url| !url.as_str().is_some_and(is_at_host)))
+}
+
+fn edit_urls(folder: &Path, edit: impl FnOnce(&mut toml_edit::Array)) -> Result<(), Failure> {
+    let path = folder.join(FILE_NAME);
+    if !path.exists() {
+        return Ok(());
+    }
     let text = text_file::read(&path, BYTES_MAX).map_err(|error| unusable(&path, &error))?;
     let mut document: DocumentMut = text.parse().map_err(|error| unusable(&path, &error))?;
-    document["urls"].as_array_mut().ok_or_else(|| unusable(&path, &"`urls` is not a list"))?.push(url);
+    edit(document["urls"].as_array_mut().ok_or_else(|| unusable(&path, &"`urls` is not a list"))?);
     write(&path, &document.to_string())
 }
 

@@ -3,8 +3,9 @@
 use clap::Args;
 use quorate_common::address::Address;
 use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
 use quorate_server::serve::{ServeArgs, run};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Serve MQTT, standalone or as a cluster member
 #[derive(Args)]
@@ -38,5 +39,10 @@ impl Options {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
+    if options.config.is_none() && Path::new("quorate.toml").is_file() {
+        write_stderr(
+            "warning: ./quorate.toml is ignored, and the defaults apply; to use it, add --config quorate.toml\n",
+        );
+    }
     run(&options.to_args())
 }

@@ -11,6 +11,7 @@ Upgrades clusters of released commits to this tree under load.
 
 Usage: ci/upgrade [UPGRADES [COMMIT...]]
        ci/upgrade --short [--all]
+       ci/upgrade --build COMMIT
 
 Runs UPGRADES (default: 10) rolling upgrades from each COMMIT (default: every release). Three
 real nodes are replaced one by one, after a clean shutdown or `kill -9`, with more kills in
@@ -20,9 +21,16 @@ building it.
 
 --short runs one upgrade from the last release to the quorate of `cargo test`. It builds the
 release without optimisation, on the dependencies that `cargo test` has compiled. With --all, it
-does the same for every release.";
+does the same for every release. --build only builds a release in that way, and prints its directory.";
 
 pub(super) fn run(args: &[String]) -> Result<()> {
+    if let [option, commit] = args
+        && option == "--build"
+    {
+        let [(_, dir), _] = released::test_environment(commit, released::build_unoptimised)?;
+        println!("{}", dir.display());
+        return Ok(());
+    }
     if let [option, rest @ ..] = args
         && option == "--short"
     {

@@ -29,6 +29,9 @@ pub struct NodeStatus<S = ShardReport> {
 pub struct Report {
     pub time_ms: u64,
     pub version: String,
+    /// The Git commit of the program. Absent for older versions, and for a build without Git.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     pub uptime_s: u64,
     pub connections: u64,
     pub connections_max: u64,

@@ -17,6 +17,7 @@ const SCAN_ROWS: usize = 8_192;
 /// The fields are those of this many readings.
 const SAMPLED_READINGS: i64 = 16;
 const FIELDS_MAX: usize = 200;
+const UNIT_CHARS_MAX: usize = 12;
 
 /// Plots the readings of `query` in `range`, unless `is_wanted` becomes false.
 ///
@@ -131,6 +132,30 @@ fn number(cell: &Cell<'_>) -> Option<f64> {
     match cell.text()?.trim() {
         "true" => Some(1.0),
         "false" => Some(0.0),
-        text => text.parse().ok().filter(|value: &f64| value.is_finite()),
+        text => {
+            text.parse().ok().or_else(|| without_unit(text)?.parse().ok()).filter(|it: &f64| it.is_finite())
+        }
+    }
+}
+
+/// The number of a text such as `619 ppm` or `21.5°C`.
+fn without_unit(text: &str) -> Option<&str> {
+    let (number, unit) = text.split_at(text.find(|it: char| !it.is_ascii_digit() && !"+-.".contains(it))?);
+    let is_unit = unit.chars().count() <= UNIT_CHARS_MAX && !unit.contains(|it: char| it.is_ascii_digit());
+    is_unit.then_some(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FieldColumns, value};
+
+    #[test]
+    fn a_number_may_have_a_unit() {
+        let plain = |text: &str| value(text.as_bytes(), "", &mut FieldColumns::named(&[]));
+        assert_eq!(["619 ppm", "-21.5°C", "1e3", "true"].map(plain), [619.0, -21.5, 1e3, 1.0].map(Some));
+        assert_eq!(
+            ["21,5", "12:30", "2027-01-31", "1.2.3", "NaN", "3 doors are open now"].map(plain),
+            [None; 6]
+        );
     }
 }

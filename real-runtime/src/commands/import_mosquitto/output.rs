@@ -58,7 +58,13 @@ pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Fa
         plan.files.0.iter().try_for_each(|(name, text)| save(name, text))?;
         save("quorate.toml", &plan.configurations[0])?;
     } else {
-        prepare::write_nodes(folder, nodes, plan.configurations.clone(), &plan.files.0)?;
+        prepare::write_nodes(
+            folder,
+            nodes,
+            plan.configurations.clone(),
+            &plan.files.0,
+            crate::commands::output::print_line,
+        )?;
     }
     print(&format!("{report}\n{}{warning}", next_steps(plan, nodes, folder)))
 }

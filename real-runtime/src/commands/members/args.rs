@@ -38,14 +38,19 @@ pub(crate) struct Options {
     /// Wait until rebalancing has finished, or until the node is safe to stop
     #[arg(long, global = true)]
     pub(super) wait: bool,
+    /// Also show each node's version, commit and uptime
+    #[arg(long)]
+    pub(super) wide: bool,
     #[command(subcommand)]
     pub(super) action: Option<Action>,
 }
 
 impl Options {
-    /// Whether the command needs the HTTP API, which [`MembersArgs`] cannot select.
+    /// Whether the command needs the HTTP API or another option that [`MembersArgs`] lacks.
     pub(crate) fn needs_http(&self) -> bool {
-        matches!(self.action, Some(Action::SafeToStop(_))) || has_http_options(&self.admin.connection)
+        self.wide
+            || matches!(self.action, Some(Action::SafeToStop(_)))
+            || has_http_options(&self.admin.connection)
     }
 
     pub(super) fn last_copy(&self) -> LastCopy {

@@ -6,7 +6,7 @@ use broker_core::membership::{Directory, Member, MemberState};
 use broker_core::view::health::{GroupHealth, GroupState, Health};
 use quorate_admin::admin_client::{Lost, OperatorClient};
 use quorate_common::address::Address;
-use quorate_common::admin_types::node::{Alert, NodeStatus};
+use quorate_common::admin_types::node::{Alert, NodeStatus, Report};
 use quorate_common::escape::plain;
 use quorate_node::transport::Net;
 use std::collections::BTreeMap;
@@ -34,6 +34,8 @@ pub(super) struct HealthReport {
     /// The member addresses in the configuration file. They override the addresses that the cluster
     /// has recorded.
     configured: BTreeMap<NodeId, Address>,
+    /// The statistics of the responding members.
+    pub(super) reports: BTreeMap<NodeId, Report>,
 }
 
 /// One member's response to a health query: the peers to which it has no connection (`lost`), and
@@ -43,6 +45,7 @@ struct Response {
     lost: Option<Lost>,
     health: Option<Health>,
     alerts: Vec<Alert>,
+    report: Option<Report>,
 }
 
 impl HealthReport {
@@ -93,6 +96,10 @@ impl HealthReport {
             alerts,
             unreachable_s,
             configured: BTreeMap::new(),
+            reports: responses
+                .iter()
+                .filter_map(|(node, it)| Some((*node, it.report.clone()?)))
+                .collect_btree(),
         }
     }
 
@@ -199,6 +206,7 @@ async fn query<N: Net + Clone + 'static>(member: &mut OperatorClient<N>) -> Opti
         lost,
         health: health.and_then(|json| serde_json::from_slice(json.as_bytes()).ok()),
         alerts: status.iter().flat_map(|status| &status.alerts).map(|alert| Alert::clone(alert)).collect(),
+        report: status.and_then(|status| status.report).map(|report| Report::clone(&report)),
     })
 }
 

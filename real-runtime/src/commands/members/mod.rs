@@ -12,7 +12,7 @@ pub use args::MembersArgs;
 pub(super) use args::Options;
 
 use crate::commands::admin::render::print_result;
-use crate::commands::node_selector::{self, ConnectionOptions};
+use crate::commands::node_selector::{self, ConnectionOptions, check_is_no_connection_file};
 use crate::commands::operator_client::explain_expiry;
 pub(crate) use crate::commands::operator_client::{client_from_config, client_from_file};
 use crate::commands::output::print_line;
@@ -33,7 +33,7 @@ use quorate_node::transport::SecureNet;
 use quorate_node::transport::{Net, TokioNet};
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use table::{Listing, table};
+use table::{Listing, table, wide_table};
 use tokio::task::LocalSet;
 
 /// Runs the subcommand with its parsed arguments.
@@ -61,7 +61,9 @@ async fn connect(
     connection: &ConnectionOptions,
     is_change: bool,
 ) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
+    let connection = &node_selector::with_default_file(connection)?;
     if let Some(path) = node_selector::config_alone(connection) {
+        check_is_no_connection_file(path)?;
         return client_from_file(path);
     }
     let nodes =
@@ -165,11 +167,12 @@ async fn operate<N: Net + Clone + 'static>(
         return print_line(&progress(&current));
     }
     let report = HealthReport::collect(&client, &current).await;
-    print_line(&table(&current, &report))?;
+    let is_wide = options.is_some_and(|options| options.wide);
+    print_line(&if is_wide { wide_table(&current, &report) } else { table(&current, &report) })?;
     report.tolerance().iter().try_for_each(|line| print_line(line))?;
     let faults = report.faults();
     faults.iter().try_for_each(|line| print_line(line))?;
-    if faults.is_empty() || !current.is_at_rest() {
+    if faults.is_empty() && !is_wide || !current.is_at_rest() {
         print_line(&progress(&current))?;
     }
     // Scripts rely on the lines of standard output and on their positions.

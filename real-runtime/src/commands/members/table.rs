@@ -1,10 +1,12 @@
 //! Formats the member list as a human-readable table, or as JSON.
 
 use super::health::HealthReport;
+use crate::commands::admin::render;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Directory, Member, MemberState};
 use broker_core::view::health::Tolerance;
-use quorate_common::admin_types::node::Alert;
+use quorate_common::admin_types::node::{Alert, Report};
+use quorate_common::duration;
 use quorate_common::table::{Column, Table};
 use serde::Serialize;
 
@@ -29,6 +31,10 @@ struct ListedMember {
     weight: u8,
     domain: String,
     replicas: usize,
+    is_leaving: bool,
+    /// `None` if the member does not respond, and the commit also for older versions.
+    version: Option<String>,
+    commit: Option<String>,
 }
 
 impl Listing {
@@ -40,6 +46,9 @@ impl Listing {
             weight: member.weight.0,
             domain: member.domain.clone(),
             replicas: directory.replicas_on(node),
+            is_leaving: member.standing == MemberState::Leaving,
+            version: report.reports.get(&node).map(|it| it.version.clone()),
+            commit: report.reports.get(&node).and_then(|it| it.commit.clone()),
         });
         Listing {
             members: members.collect(),
@@ -57,6 +66,23 @@ pub(super) fn table(directory: &Directory, report: &HealthReport) -> String {
     let rows = directory.members().iter().map(|(node, member)| row(directory, report, *node, member));
     let rows = std::iter::once(HEADERS.map(str::to_owned)).chain(rows);
     Table::new(&[Column::LEFT], rows).text().trim_end().to_owned()
+}
+
+/// The table of `--wide`.
+pub(super) fn wide_table(directory: &Directory, report: &HealthReport) -> String {
+    let rows = directory.members().iter().map(|(node, member)| {
+        let [id, address, standing, weight, domain, replicas, share] = row(directory, report, *node, member);
+        let state = standing.replace("serves", "serving").replace("leaves", "leaving");
+        let field = |read: fn(&Report) -> Option<String>| {
+            report.reports.get(node).and_then(read).unwrap_or("-".to_owned())
+        };
+        let (version, commit) = (field(|it| Some(it.version.clone())), field(|it| it.commit.clone()));
+        let uptime = field(|it| Some(duration::format(it.uptime_s)));
+        [id, address, state, version, commit, uptime, replicas, share, weight, domain]
+    });
+    let headers =
+        ["node", "address", "state", "version", "commit", "uptime", "replicas", "target", "weight", "domain"];
+    render::table(headers, rows).trim_end().to_owned()
 }
 
 fn row(directory: &Directory, report: &HealthReport, node: NodeId, member: &Member) -> [String; 7] {

@@ -6,7 +6,7 @@ mod listeners;
 mod login;
 mod report;
 mod rules;
-mod setup;
+pub(super) mod setup;
 
 pub(super) use args::Options;
 

@@ -5,7 +5,7 @@ use super::report::{report, warn};
 use super::rules::Subscriber;
 use super::{advice, listeners};
 use crate::commands::admin::api::{Api, with_query};
-use crate::commands::node_selector::{ConnectionOptions, connection_file};
+use crate::commands::node_selector::{ConnectionOptions, connection_file, with_default_file};
 use crate::commands::runtime;
 use crate::commands::saved_connection::SavedConnection;
 use quorate_common::address::{Address, Host};
@@ -120,7 +120,7 @@ impl Setup<'_> {
 }
 
 /// The sources of a login: the command line, then the cluster's CA and addresses, and then the saved login.
-pub(super) struct Discovery<'a> {
+pub(in crate::commands) struct Discovery<'a> {
     cluster: Cluster,
     admin_host: Host,
     given: Login,
@@ -128,7 +128,7 @@ pub(super) struct Discovery<'a> {
 }
 
 impl<'a> Discovery<'a> {
-    pub(super) fn new(
+    pub(in crate::commands) fn new(
         api: &mut Api,
         connection: &ConnectionOptions,
         given: &Login,
@@ -148,7 +148,7 @@ impl<'a> Discovery<'a> {
     }
 
     /// The login, for which `choose` picks one of several listeners of a node.
-    pub(super) fn login(&self, choose: impl FnMut(&[BrokerUrl]) -> usize) -> Login {
+    pub(in crate::commands) fn login(&self, choose: impl FnMut(&[BrokerUrl]) -> usize) -> Login {
         let (mut given, nodes) = (self.given.clone(), &self.cluster.nodes);
         if given.brokers.is_empty() {
             given.brokers = listeners::urls(nodes, &self.admin_host, given.ca.is_some(), choose);
@@ -187,7 +187,7 @@ impl<'a> Discovery<'a> {
 }
 
 /// Whether the first node that answers refuses the credentials.
-fn is_refused(login: &Login) -> Result<bool, Failure> {
+pub(in crate::commands) fn is_refused(login: &Login) -> Result<bool, Failure> {
     let runtime = runtime::current_thread()?;
     let mut answers = login.brokers.iter().map(|url| runtime.block_on(login.access(url, &BTreeSet::new())));
     let is_refused = answers.find(|access| *access != Access::Unreachable) == Some(Access::Refused);
@@ -197,6 +197,7 @@ fn is_refused(login: &Login) -> Result<bool, Failure> {
 }
 
 fn cluster_ca(connection: &ConnectionOptions) -> Result<Option<PathBuf>, Failure> {
+    let connection = &with_default_file(connection)?;
     if let Some(path) = &connection.config {
         let config = Source::read(path)?.for_admin_command().parse();
         return Ok(config

@@ -1,5 +1,6 @@
 // The page header: the cluster status, or the reason why the status is unknown.
 
+import { versionOf } from "./members.js";
 import { $, make, setText } from "./dom.js";
 import { otherDashboards } from "./members.js";
 import { duration, time } from "./numbers.js";
@@ -12,7 +13,7 @@ export function showStatus(response) {
   const name = response.cluster ?? "Quorate";
   delete root.dataset.stale;
   setHeadline(severity, headline, rest, severity === "good" ? name : `${headline} – ${name}`);
-  const versions = new Set(response.nodes.map(node => node.report?.version).filter(Boolean));
+  const versions = new Set(response.nodes.map(node => versionOf(node)).filter(Boolean));
   const facts = [response.cluster, response.architecture, [...versions].join(" and ")];
   setText(
     $("facts"),

@@ -21,3 +21,8 @@ export function dashboardUrl({ address, dashboards }, here) {
   const usable = urls.filter(url => url.origin !== here.origin && (sharesHost || !LOOPBACK.test(url.hostname)));
   return (usable.find(url => url.protocol === "https:") ?? usable[0])?.href;
 }
+
+/** A node's version with its commit. Older versions report no commit. */
+export function versionOf({ report }) {
+  return report?.commit ? `${report.version} (${report.commit})` : report?.version;
+}

@@ -190,6 +190,7 @@ impl<S: Stream> Node<S> {
         let report = Report {
             time_ms: clock::wall().as_millis(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: quorate_common::version::commit().map(str::to_owned),
             uptime_s,
             connections: view.connections,
             connections_max: view.connections_max,

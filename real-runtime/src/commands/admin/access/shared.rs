@@ -15,7 +15,10 @@ pub(in crate::commands::admin) fn name_of(variant: impl Serialize) -> String {
 }
 
 /// Asks before the first user is added at a node that checks no passwords.
-pub(super) fn confirm_password_checks(api: &mut Api, confirmation: Confirmation) -> Result<(), Failure> {
+pub(in crate::commands) fn confirm_password_checks(
+    api: &mut Api,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
     if !api.get::<UserPage>("/users?limit=1")?.passwords_required {
         confirmation.ask("turn on password checks permanently, and disconnect clients that fail them")?;
     }

@@ -1,0 +1,313 @@
+//! `quorate deploy`: turns empty hosts into a running cluster.
+//!
+//! All nodes are installed before the first one starts. So an empty host beside a node with data has lost its disk,
+//! and must not become a founder again.
+
+use super::host::RemoteHost;
+use super::lab::{Lab, Target};
+use super::program::Programs;
+use super::{Access, Binaries, checks, describe_retention, wait_until};
+use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::render::{fields, table};
+use crate::commands::output::print_line;
+use crate::commands::prepare::{self, DEFAULT_PORTS};
+use crate::commands::recorder::args::parse_keep;
+use broker_core::TopicFilter;
+use broker_core::internal::archive::can_record;
+use clap::Args;
+use quorate_common::address::Host;
+use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_common::admin_types::v1::archive::ArchiveStatus;
+use quorate_common::config::replica_count;
+use quorate_common::error::Failure;
+use quorate_common::noun::counted;
+use quorate_common::quantity::format_bytes;
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const AFTER_HELP: &str = "\
+    The hosts need Linux with systemd, and SSH as root or as a user with sudo. After an interruption, repeat the \
+    command.\n\n\
+    Examples:\n  quorate deploy lab lab-1 lab-2 lab-3\n  quorate deploy lab pi@192.168.1.5 --keep 2y";
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Install and start a secured cluster on hosts that you can reach with ssh
+#[derive(Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct Options {
+    /// A directory for the cluster's keys and tokens on this computer, or one from `quorate prepare`
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// One host, or at least three, as for ssh; HOST=ADDRESS chooses the address for sensors and other nodes
+    #[arg(value_name = "HOST", required = true)]
+    hosts: Vec<Target>,
+    /// The topics that the cluster archives
+    #[arg(long, value_name = "FILTER", default_value = "lab/#", value_parser = parse_filter)]
+    archive: String,
+    /// Delete archived readings at this age, such as 90d or 2y [default: never]
+    #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+    keep: Option<u32>,
+    #[command(flatten)]
+    binaries: Binaries,
+    #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// A host, and the part of the work that it still needs.
+struct Founder {
+    host: RemoteHost,
+    is_installed: bool,
+    version: String,
+}
+
+impl Founder {
+    fn has_started(&self) -> bool {
+        self.host.facts.data_directory.is_some()
+    }
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(in crate::commands) fn execute(options: &Options) -> Result<(), Failure> {
+    prepare::check_directory(&options.folder)?;
+    if options.hosts.len() == 2 {
+        return Err(Failure::usage(format!(
+            "two hosts tolerate no failure; name one host or at least three, after the directory ({})",
+            options.folder.display()
+        )));
+    }
+    let mut lab = Lab::read(&options.folder)?;
+    let mut founders = inspect(options, &lab)?;
+    let addresses = Vec::from_iter(founders.iter().map(|founder| founder.host.address.clone()));
+    let prepared = if lab.is_prepared() { lab.founders()? } else { Vec::new() };
+    if founders.iter().any(|founder| !founder.is_installed) {
+        check_founders(
+            &lab,
+            &founders,
+            &Vec::from_iter(prepared.iter().map(|(address, _)| address.clone())),
+        )?;
+    }
+    let ports = prepared.first().map_or(DEFAULT_PORTS, |(_, ports)| *ports);
+    check_hosts(options, &mut founders, ports)?;
+    if !founders.iter().all(Founder::has_started) {
+        print_line(&plan(options, &lab, &founders))?;
+        options.confirmation.ask(&format!("set up {}", counted(founders.len() as u64, "host")))?;
+    }
+
+    if !lab.is_prepared() {
+        print_line(&format!("creating the keys and tokens in {}", lab.folder.display()))?;
+        prepare::create_default(&lab.folder, &addresses)?;
+    }
+    lab.hosts.ssh.extend(founders.iter().map(|it| (it.host.address.to_string(), it.host.name().to_owned())));
+    lab.save()?;
+    let prepared = lab.founders()?;
+    for Founder { host, .. } in founders.iter_mut().filter(|founder| !founder.is_installed) {
+        let index = prepared
+            .iter()
+            .position(|(address, _)| *address == host.address)
+            .expect("the addresses are checked");
+        install(host, &lab.founder_directory(index + 1))?;
+    }
+    for founder in &mut founders {
+        // The package's empty node may still run.
+        let action = if founder.has_started() { "start" } else { "restart" };
+        founder.host.report("starting the node")?;
+        founder.host.session.run("start the node", &["enable_node", action], &[])?;
+    }
+    let mut hosts = Vec::from_iter(founders.into_iter().map(|founder| founder.host));
+    hosts.iter_mut().try_for_each(RemoteHost::await_ready)?;
+    start_archive(options, &mut hosts)?;
+    hosts[0].report("taking the first backup")?;
+    hosts[0].session.run("take a backup", &["run_backup_service"], &[])?;
+    let (folder, dashboard) = (lab.folder.display(), addresses[0].at(ports.monitoring));
+    print_line(&format!(
+        "\nThe cluster runs. Keep {folder} safe: it has the only key of the CA.\n{}",
+        fields([
+            ("dashboard", format!("https://{dashboard}/")),
+            (
+                "",
+                format!(
+                    "import {folder}/certs/ca.crt into your browser, and log in with {folder}/admin-token"
+                )
+            ),
+            ("commands", format!("export QUORATE_CONNECTION={}", absolute(&lab.connection_file()).display())),
+            ("next", format!("quorate add-sensor {folder} NAME")),
+        ])
+        .trim_end()
+    ))
+}
+
+fn inspect(options: &Options, lab: &Lab) -> Result<Vec<Founder>, Failure> {
+    let (mut sudo, mut founders) = (options.access.sudo()?, Vec::<Founder>::new());
+    for (index, target) in options.hosts.iter().enumerate() {
+        if options.hosts[..index].iter().any(|other| other.destination == target.destination) {
+            return Err(Failure::usage(format!(
+                "{} is named twice; each node needs its own host",
+                target.destination
+            )));
+        }
+        print_line(&format!("{}: checking the host", target.destination))?;
+        let mut host = RemoteHost::connect(&lab.complete(target), &mut sudo)?;
+        if let Some(other) = founders.iter().find(|other| other.host.address == host.address) {
+            return Err(host.failure(&format!(
+                "it has the address of {}, {}",
+                other.host.name(),
+                host.address
+            )));
+        }
+        let version =
+            host.facts.version.as_deref().unwrap_or_default().trim_start_matches("quorate ").to_owned();
+        founders.push(Founder { is_installed: host.has_node_of(lab)?, host, version });
+    }
+    Ok(founders)
+}
+
+/// Checks that the empty hosts may become founders. `prepared` has the addresses in the directory, if any.
+fn check_founders(lab: &Lab, founders: &[Founder], prepared: &[Host]) -> Result<(), Failure> {
+    let folder = lab.folder.display();
+    if let Some(Founder { host, .. }) = founders.iter().find(|it| !it.is_installed)
+        && founders.iter().any(Founder::has_started)
+    {
+        let name = host.name();
+        return Err(host.failure(&format!(
+            "it has no node, but the cluster exists; run `quorate replace-host {folder} {name}` if it has lost its \
+             disk, or `quorate add-host {folder} {name}` if it is new"
+        )));
+    }
+    let is_same =
+        prepared.len() == founders.len() && founders.iter().all(|it| prepared.contains(&it.host.address));
+    if !is_same && (lab.is_prepared() || founders.iter().any(|founder| founder.is_installed)) {
+        let addresses = Vec::from_iter(prepared.iter().map(Host::to_string)).join(", ");
+        return Err(Failure::run(format!(
+            "{folder} has the files for other hosts ({addresses}); name exactly those, with HOST=ADDRESS if needed, or \
+             choose another directory, or use `quorate add-host`"
+        )));
+    }
+    Ok(())
+}
+
+fn check_hosts(options: &Options, founders: &mut [Founder], ports: prepare::Ports) -> Result<(), Failure> {
+    let mut programs = Programs::new(&options.binaries.binary)?;
+    for founder in founders.iter_mut().filter(|founder| !founder.has_started()) {
+        checks::resources(&mut founder.host, checks::NEW_NODE_KIB)?;
+    }
+    let (mut new, mut running) = (Vec::new(), Vec::new());
+    for founder in founders.iter_mut() {
+        let is_running = founder.has_started() && founder.host.facts.running.is_some();
+        if is_running { &mut running } else { &mut new }.push(&mut founder.host);
+    }
+    checks::network(&mut new, &mut running, ports)?;
+    for founder in founders.iter_mut().filter(|founder| !founder.is_installed) {
+        founder.version = programs.stage(&mut founder.host)?.version;
+    }
+    Ok(())
+}
+
+fn plan(options: &Options, lab: &Lab, founders: &[Founder]) -> String {
+    let row = |founder: &Founder| {
+        let (host, facts) = (&founder.host, &founder.host.facts);
+        let action = match (founder.is_installed, founder.has_started()) {
+            (false, _) => "install",
+            (true, false) => "start",
+            (true, true) => "keep",
+        };
+        let (memory, disk) = (format_bytes(facts.memory_kib << 10), format_bytes(facts.data_free_kib << 10));
+        [
+            host.name().to_owned(),
+            host.address.to_string(),
+            memory,
+            disk,
+            format!("{action} {}", founder.version),
+        ]
+    };
+    let budget = founders.iter().map(|founder| founder.host.facts.data_free_kib).min().unwrap_or(0) << 9;
+    let copies = if founders.len() == 1 { "one copy" } else { "three copies" };
+    let tolerance = match replica_count::choose(founders.len(), None) {
+        _ if lab.is_prepared() => format!("as configured in {}", lab.folder.display()),
+        Ok(replicas @ 2..) => replica_count::fault_tolerance(replicas.into()),
+        _ => "a single node tolerates no failure".to_owned(),
+    };
+    let settings = fields([
+        ("nodes", tolerance),
+        ("security", format!("TLS and passwords, with the CA in {}", lab.folder.join("certs").display())),
+        ("archive", format!("{}, kept {}", options.archive, describe_retention(options.keep))),
+        (
+            "",
+            format!(
+                "{copies} in /var/lib/quorate, up to half of the free disk space ({})",
+                format_bytes(budget)
+            ),
+        ),
+        ("backups", "daily on each host, in /var/lib/quorate-backups".to_owned()),
+    ]);
+    format!(
+        "\n{}\n{settings}",
+        table(["host", "address", "memory", "free disk", "action"], founders.iter().map(row))
+    )
+}
+
+fn install(host: &mut RemoteHost, directory: &Path) -> Result<(), Failure> {
+    host.report("installing the node")?;
+    let unreadable = |error| Failure::run(format!("cannot read {}: {error}", directory.display()));
+    for entry in fs::read_dir(directory).map_err(unreadable)? {
+        let path = entry.map_err(unreadable)?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if path.is_file() && name != "ca.key" {
+            host.put("node", &name, &fs::read(&path).map_err(unreadable)?)?;
+        }
+    }
+    host.send_units()?;
+    host.session.run("install the node", &["install_node"], &[]).map(drop)
+}
+
+/// Adds the filter unless the cluster has an archive, and sends a reading from the first node to the last copy.
+fn start_archive(options: &Options, hosts: &mut [RemoteHost]) -> Result<(), Failure> {
+    if super::cluster::is_federated(&hosts[0]) {
+        return print_line(
+            "a federated architecture has no archive; record its readings with `quorate recorder`",
+        );
+    }
+    print_line("starting the archive")?;
+    let keep = options.keep.map(|seconds| format!("--keep={seconds}s"));
+    let add = Vec::from_iter(["archive", "add", &options.archive].into_iter().chain(keep.as_deref()));
+    let policy = wait_until("the archive does not start", ARCHIVE_TIMEOUT, || {
+        Ok(match hosts[0].admin::<ArchiveStatus>(&["archive"])? {
+            Ok(ArchiveStatus { policy: None, .. }) => {
+                hosts[0].admin::<Value>(&add)?.and(Err("it is new".to_owned()))
+            }
+            Ok(ArchiveStatus { policy: Some(policy), .. }) if policy.started_ms.is_some() => Ok(policy),
+            status => status.and(Err("no copy records yet".to_owned())),
+        })
+    })?;
+    if !policy.filters.iter().any(|it| it.filter == options.archive && it.keep_s == options.keep) {
+        return print_line("the archive keeps the filters that it has; `quorate archive add` changes them");
+    }
+    let topic = options.archive.replace(['+', '#'], "quorate-deploy");
+    print_line(&format!("sending a reading to {topic}, and reading it from the archive"))?;
+    let lost = |why| Failure::run(format!("the test reading did not pass: {why}"));
+    hosts[0].admin::<Value>(&["publish", &topic, "1", "--qos=1"])?.map_err(lost)?;
+    wait_until("the test reading is not in the archive", ARCHIVE_TIMEOUT, || {
+        let rows = hosts.last_mut().expect("there is a host").admin::<Vec<Value>>(&["export", &topic])?;
+        Ok(rows.and_then(|rows| if rows.is_empty() { Err("it has not arrived".to_owned()) } else { Ok(()) }))
+    })?;
+    // The reading must not stay in the data set, and neither must the record of its deletion.
+    let deleted: SettingsChanged = hosts[0].admin(&["archive", "delete", &topic, "--yes"])?.map_err(lost)?;
+    if deleted.warnings.is_empty() && policy.deletions.iter().all(|deletion| deletion.filter == topic) {
+        hosts[0].admin::<Value>(&["archive", "undelete"])?.map_err(lost)?;
+    }
+    Ok(())
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+fn parse_filter(text: &str) -> Result<String, String> {
+    match TopicFilter::parse(&text.into()).map_err(|error| error.to_string())? {
+        filter if can_record(&filter) && text.contains(['+', '#']) => Ok(text.to_owned()),
+        _ => Err("write a filter for the sensors' topics with a wildcard, such as 'lab/#'".to_owned()),
+    }
+}

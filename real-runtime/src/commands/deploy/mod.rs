@@ -1,0 +1,108 @@
+//! The commands that set up and maintain hosts over SSH: `deploy`, `upgrade`, `reboot`, `add-host` and
+//! `replace-host`. See `docs/reference/deploy.md`.
+//!
+//! Each command locks its hosts, checks them, shows its plan, and then runs steps that can be repeated. It derives
+//! the remaining steps from the state of the hosts, so an interrupted command needs no cleanup. It talks to a node
+//! through that host's own program, so it needs no route to the HTTP API, and works with older versions.
+
+mod checks;
+mod cluster;
+pub(super) mod create;
+mod host;
+pub(super) mod joining;
+mod lab;
+mod program;
+pub(super) mod rolling;
+mod session;
+
+use super::admin::confirm::Confirmation;
+use super::archive::retention as describe_retention;
+use super::output::print_line;
+use clap::Args;
+use lab::{Lab, Target};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_common::output::write_stderr;
+use session::SudoPassword;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A shorter wait is not reported.
+const REPORT_DELAY: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+struct Access {
+    /// The file whose first line is the password for sudo [default: ask if a host needs one]
+    #[arg(long, value_name = "FILE")]
+    sudo_password_file: Option<PathBuf>,
+}
+
+impl Access {
+    fn sudo(&self) -> Result<SudoPassword, Failure> {
+        SudoPassword::new(self.sudo_password_file.as_deref())
+    }
+}
+
+#[derive(Args)]
+struct Binaries {
+    /// The program for the hosts; repeat it for other processors [default: the release build of this version]
+    #[arg(long, value_name = "FILE")]
+    binary: Vec<PathBuf>,
+}
+
+/// The options of the commands for an existing cluster.
+#[derive(Args)]
+struct Existing {
+    /// The directory of `quorate deploy` or `quorate prepare`
+    #[arg(value_name = "DIR")]
+    folder: PathBuf,
+    /// How ssh reaches a member that was installed by hand, as USER@ADDRESS or ALIAS=ADDRESS; it is remembered
+    #[arg(long, value_name = "HOST")]
+    ssh: Vec<Target>,
+    /// Stop if the cluster has not recovered from a step after this time
+    #[arg(long, value_name = "SECONDS", default_value_t = 900)]
+    timeout: u64,
+    #[command(flatten)]
+    access: Access,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Existing {
+    fn lab(&self) -> Result<Lab, Failure> {
+        Lab::open(&self.folder, &self.ssh)
+    }
+
+    fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout)
+    }
+}
+
+/// Polls until `observe` has a value, and prints its reasons for waiting. `failure` begins the error after `timeout`.
+fn wait_until<T>(
+    failure: &str,
+    timeout: Duration,
+    mut observe: impl FnMut() -> Result<Result<T, String>, Failure>,
+) -> Result<T, Failure> {
+    let (began, mut reported) = (Instant::now(), String::new());
+    loop {
+        let reason = match observe()? {
+            Ok(value) => return Ok(value),
+            Err(reason) => plain(&reason).into_owned(),
+        };
+        if began.elapsed() >= timeout {
+            return Err(Failure::run(format!("{failure}: {reason}; fix the cause, and repeat the command")));
+        }
+        if reason != reported && began.elapsed() >= REPORT_DELAY {
+            print_line(&format!("waiting: {reason}"))?;
+            reported = reason;
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn warn(text: &str) {
+    write_stderr(&format!("warning: {}\n", plain(text)));
+}

@@ -1,0 +1,159 @@
+//! Finds the `quorate` binary that fits a host, and copies it there.
+
+use super::host::RemoteHost;
+use quorate_common::error::Failure;
+use quorate_common::quantity::format_bytes;
+use quorate_common::{text_file, version};
+use sha2::{Digest as _, Sha256};
+use std::env;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+
+const BYTES_MAX: u64 = 1 << 30;
+/// The name that `uname` prints, the number in an ELF header, and the name for `ci/dist`.
+const PROCESSORS: [(&str, u8, &str); 2] = [("x86_64", 62, "amd64"), ("aarch64", 183, "arm64")];
+
+struct Binary {
+    path: PathBuf,
+    bytes: Vec<u8>,
+    checksum: String,
+}
+
+/// The binaries for a cluster.
+pub(super) struct Programs {
+    /// The user's files, or else the release builds beside this program.
+    paths: Vec<PathBuf>,
+    is_given: bool,
+    loaded: Vec<Binary>,
+}
+
+/// The program that a host is about to get.
+pub(super) struct Staged {
+    /// The text of `--version`.
+    pub(super) version: String,
+    pub(super) checksum: String,
+}
+
+impl Programs {
+    pub(super) fn new(given: &[PathBuf]) -> Result<Self, Failure> {
+        for path in given {
+            let header = text_file::read_prefix(path, 20).map_err(|error| unreadable(path, &error))?;
+            if !header.starts_with(b"\x7fELF") {
+                return Err(Failure::usage(format!(
+                    "{} is not a Linux program; --binary takes the file `quorate` itself, such as target/release/quorate",
+                    path.display()
+                )));
+            }
+        }
+        let paths = if given.is_empty() { release_builds() } else { given.to_vec() };
+        Ok(Programs { paths, is_given: !given.is_empty(), loaded: Vec::new() })
+    }
+
+    /// Copies the fitting binary to a temporary file on `host`, unless it is installed already, and runs it there.
+    pub(super) fn stage(&mut self, host: &mut RemoteHost) -> Result<Staged, Failure> {
+        let is_given = self.is_given;
+        let Binary { path, bytes, checksum } = self.find(host)?;
+        let mut version = host.facts.version.clone().unwrap_or_default();
+        if host.facts.installed.as_ref() != Some(checksum) {
+            // An upgrade also keeps the previous program.
+            if host.facts.program_free_kib << 10 < 2 * bytes.len() as u64 {
+                let (program, needed) = (&host.facts.program, format_bytes(2 * bytes.len() as u64));
+                return Err(
+                    host.failure(&format!("the disk of {program} is full; it needs {needed} of free space"))
+                );
+            }
+            host.report(&format!("trying {} ({})", path.display(), format_bytes(bytes.len() as u64)))?;
+            let outcome = host.session.try_run(&["stage", checksum], bytes)?;
+            if !outcome.has_succeeded {
+                let library =
+                    if host.facts.c_library.is_empty() { "not glibc" } else { &host.facts.c_library };
+                return Err(host.failure(&format!(
+                    "{} does not run there ({}); its C library is {library}, so build on a system that is no newer, and \
+                     pass that binary with --binary",
+                    path.display(),
+                    outcome.errors
+                )));
+            }
+            version = outcome.output;
+        }
+        let Some(version) = version.trim().strip_prefix("quorate ") else {
+            return Err(Failure::usage(format!("{} is not the program `quorate`", path.display())));
+        };
+        if !is_given && version != version::text() {
+            return Err(Failure::run(format!(
+                "{} has the version {version}, but this program has {}; run `{}`, or choose it with --binary",
+                path.display(),
+                version::text(),
+                build_command(&host.facts.processor)
+            )));
+        }
+        Ok(Staged { version: version.to_owned(), checksum: checksum.clone() })
+    }
+
+    fn find(&mut self, host: &RemoteHost) -> Result<&Binary, Failure> {
+        let (processor, bits) = (&host.facts.processor, host.facts.bits);
+        let Some((_, machine, _)) = PROCESSORS.iter().find(|(name, ..)| name == processor && bits == 64)
+        else {
+            return Err(host.failure(&format!(
+                "it has a {bits}-bit system on {processor}; install a 64-bit Linux for x86_64 or aarch64"
+            )));
+        };
+        let fits = |path: &&PathBuf| {
+            text_file::read_prefix(path, 20)
+                .is_ok_and(|it| it.starts_with(b"\x7fELF") && it.ends_with(&[*machine, 0]))
+        };
+        let Some(path) = self.paths.iter().find(fits) else {
+            let command = build_command(processor);
+            return Err(host.failure(&format!(
+                "there is no release binary for its processor, {processor}; build one with `{command}` in the \
+                 repository, and run this program from its directory target, or pass the binary with --binary"
+            )));
+        };
+        if self.loaded.iter().all(|binary| binary.path != *path) {
+            let bytes = text_file::read_bytes(path, BYTES_MAX).map_err(|error| unreadable(path, &error))?;
+            let checksum = Sha256::digest(&bytes).iter().fold(String::new(), |mut text, byte| {
+                write!(text, "{byte:02x}").expect("writing to a String cannot fail");
+                text
+            });
+            self.loaded.push(Binary { path: path.clone(), bytes, checksum });
+        }
+        Ok(self.loaded.iter().find(|binary| binary.path == *path).expect("the binary is loaded"))
+    }
+}
+
+/// This program if it is a release build, and the release builds in its Cargo target directory.
+fn release_builds() -> Vec<PathBuf> {
+    let Ok(own) = env::current_exe() else { return Vec::new() };
+    let target = own.ancestors().nth(2).unwrap_or(&own);
+    let foreign =
+        PROCESSORS.map(|(name, ..)| target.join(format!("{name}-unknown-linux-gnu/release/quorate")));
+    let native = if cfg!(debug_assertions) { target.join("release/quorate") } else { own.clone() };
+    [native].into_iter().chain(foreign).collect()
+}
+
+fn build_command(processor: &str) -> String {
+    match PROCESSORS.iter().find(|(name, ..)| *name == processor) {
+        Some((name, _, debian)) if *name != env::consts::ARCH || env::consts::OS != "linux" => {
+            format!("ci/dist {debian}")
+        }
+        _ => "cargo build --release".to_owned(),
+    }
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::usage(format!("cannot read the binary {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{build_command, env};
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn another_processor_needs_a_cross_build() {
+        let (foreign, command) =
+            if env::consts::ARCH == "x86_64" { ("aarch64", "arm64") } else { ("x86_64", "amd64") };
+        assert_eq!(build_command(foreign), format!("ci/dist {command}"));
+        assert_eq!(build_command(env::consts::ARCH), "cargo build --release");
+    }
+}

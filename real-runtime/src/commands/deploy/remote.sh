@@ -1,0 +1,268 @@
+# shellcheck shell=sh
+# The steps that `quorate deploy` and its relatives run on a host, as root. session.rs sends this file once, and then
+# one request for each step.
+#
+# A step runs to its end even if the connection is lost, and can be repeated. Secrets arrive only on standard input,
+# and are kept only in `work`, which is in memory.
+
+export PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C
+unset QUORATE_CONNECTION
+umask 077
+work=/run/quorate-deploy
+state=/var/lib/quorate
+
+unit() {
+    systemctl show --value --property "$1" quorate.service
+}
+
+# Finds the program and the configuration of the service, which may have been installed by hand.
+locate() {
+    argv=$(unit ExecStart 2>/dev/null | sed -n 's/.*argv\[\]=\([^;]*\) ;.*/\1/p')
+    program=${argv%% *}
+    program=${program:-/usr/bin/quorate}
+    config=$(printf %s "$argv" | sed -n 's/.*--config[ =]\([^ ]*\).*/\1/p')
+    config=${config:-/etc/quorate/quorate.toml}
+    staged=$(dirname "$program")/.quorate-staged
+    directory=$(unit WorkingDirectory 2>/dev/null | sed 's/^[-!]//')
+    cd "${directory:-/}" 2>/dev/null || cd / || exit
+}
+
+as_service() {
+    user=$(unit User)
+    runuser -u "${user:-root}" -- "$@"
+}
+
+checksum() {
+    sha256sum <"$1" | cut -d ' ' -f 1
+}
+
+free_kib() {
+    path=$1
+    while [ ! -e "$path" ]; do path=$(dirname "$path"); done
+    df -Pk "$path" | awk 'NR == 2 { print $4 }'
+}
+
+# Prints the facts about this host as TOML.
+facts() {
+    echo "processor = '$(uname -m)'"
+    echo "bits = $(getconf LONG_BIT)"
+    echo "c_library = '$(getconf GNU_LIBC_VERSION 2>/dev/null)'"
+    echo "memory_kib = $(awk '/^MemTotal:/ { print $2 }' /proc/meminfo)"
+    echo "data_free_kib = $(free_kib "$state")"
+    echo "program_free_kib = $(free_kib "$(dirname "$program")")"
+    echo "program = '$program'"
+    echo "config_path = '$config'"
+    [ -z "$argv" ] || echo "has_service = true"
+    [ ! -e /run/quorate-rebooting ] || echo "is_rebooting = true"
+    [ ! -f "$program" ] || echo "installed = '$(checksum "$program")'"
+    [ ! -f "$program" ] || echo "version = '$("$program" --version)'"
+    pid=$(unit MainPID)
+    [ "$pid" = 0 ] || echo "running = '$(checksum "/proc/$pid/exe")'"
+    for data in "$state"/node-* "$state/data"; do
+        if [ -n "$(ls -A "$data" 2>/dev/null)" ]; then echo "data_directory = '$data'" && break; fi
+    done
+}
+
+time_ms() {
+    date +%s%3N
+}
+
+# Prints a file of the configuration's directory, or nothing.
+read_beside_config() {
+    file=$(dirname "$config")/${1:-$(basename "$config")}
+    [ ! -e "$file" ] || cat "$file"
+}
+
+resolve() {
+    getent ahosts "$1" | awk 'NR == 1 { print $1 }'
+}
+
+# Prints the contents of the standalone node that the package has started, as JSON.
+default_node_contents() {
+    [ -n "$(find "$state" -maxdepth 1 -type f 2>/dev/null)" ] || return 0
+    if [ "$(unit MainPID)" = 0 ]; then set -- --data "$state"; else set -- --config "$config"; fi
+    { "$program" backup --json "$@" - >/dev/null; } 2>&1 | tail -n 1
+}
+
+# Listens on the given addresses in place of a node, for at most two minutes.
+listen() {
+    count=$#
+    for address; do set -- "$@" --listen "$address" && shift; done
+    : >"$work/ports"
+    SYSTEMD_LOG_TARGET=console timeout 120 systemd-socket-activate --accept "$@" true </dev/null >>"$work/ports" 2>&1 9>&- &
+    echo $! >"$work/listener"
+    until [ "$(grep -c '^Listening on' "$work/ports")" = "$count" ]; do
+        if grep -v '^Listening on' "$work/ports" >&2; then return 1; fi
+        sleep 0.05
+    done
+}
+
+stop_listening() {
+    [ -e "$work/listener" ] || return 0
+    kill "$(cat "$work/listener")" 2>/dev/null || true
+    rm "$work/listener"
+}
+
+connect() {
+    # shellcheck disable=SC2016
+    timeout 5 bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2"
+}
+
+# Stores standard input as the new program, and prints its version.
+stage() {
+    cat >"$staged"
+    [ "$(checksum "$staged")" = "$1" ] || { echo "the copy is incomplete" >&2 && return 1; }
+    chmod 755 "$staged"
+    "$staged" --version
+}
+
+# Fails if the installed program accepts the configuration, but the new one does not.
+check_staged() {
+    if as_service "$program" check "$config" >/dev/null 2>&1; then as_service "$staged" check "$config" >/dev/null; fi
+}
+
+# Stores standard input as a file for a later step.
+put() {
+    mkdir -p "$work/$1"
+    cat >"$work/$1/$2"
+}
+
+activate_staged() {
+    [ -e "$staged" ] || return 0
+    sync "$staged"
+    mv -f "$staged" "$program"
+}
+
+# Installs the program, the user and the units, except those that the package has installed.
+install_service() {
+    getent passwd quorate >/dev/null ||
+        useradd --system --user-group --home-dir "$state" --shell /usr/sbin/nologin quorate
+    install -d -o quorate -g quorate -m 700 "$state"
+    install -d -o quorate -g quorate -m 750 /etc/quorate
+    activate_staged
+    for file in "$work"/units/*; do
+        systemctl cat "$(basename "$file")" >/dev/null 2>&1 || install -m 644 "$file" /etc/systemd/system/
+    done
+    systemctl daemon-reload
+}
+
+install_node() {
+    install_service
+    "$program" install --update "$work/node"
+    rm -r "$work/node"
+    sync
+}
+
+print_log() {
+    journalctl --unit quorate --lines 50 --output cat --no-pager --since -15min | grep -v '^quorate.service\|^St\|^Failed to start' | tail -n 3
+}
+
+# Runs `systemctl start` or `systemctl restart`.
+start() {
+    systemctl reset-failed quorate 2>/dev/null || true
+    systemctl "$1" quorate 2>/dev/null || { echo "the service does not start:" && print_log && return 1; } >&2
+}
+
+enable_node() {
+    systemctl --quiet enable quorate quorate-backup.timer
+    start "$1"
+    systemctl start quorate-backup.timer
+    sync
+}
+
+# Joins with the token on standard input, and starts the node. The folder outlives a failure only if the cluster may
+# already know the new node's ID.
+join() {
+    folder=/var/lib/quorate-joining
+    activate_staged
+    if [ ! -e "$folder/quorate.toml" ] && ! "$program" join --no-serve --folder "$folder" "$@" -; then
+        [ -e "$folder/quorate.toml.asked" ] || rm -rf "$folder"
+        return 1
+    fi
+    install_service
+    "$program" install --update "$folder"
+    sync
+    rm -r "$folder"
+    enable_node restart
+}
+
+# Gives the installed node a new ID and an empty log, and starts it.
+replace_in_place() {
+    systemctl stop quorate
+    as_service "$program" join --no-serve --config "$config" --replace "$1"
+    start start
+}
+
+# Runs an administrative command of the installed program.
+admin() {
+    "$program" "$@" --config "$config"
+}
+
+take_backup() {
+    [ -d "$state-backups" ] || install -d -o "$(unit User)" -m 700 "$state-backups"
+    as_service "$program" backup --config "$config" "$state-backups/$1" >/dev/null
+    echo "$state-backups/$1"
+}
+
+run_backup_service() {
+    systemctl start quorate-backup 2>/dev/null ||
+        { journalctl --unit quorate-backup --lines 5 --output cat --no-pager >&2 && return 1; }
+}
+
+upgrade() {
+    [ ! -e "$staged" ] || ln -f "$program" "$program.previous"
+    activate_staged
+    start restart
+}
+
+# Restarts the node with its previous program. If that refuses the data, the new program stays installed.
+roll_back() {
+    [ -e "$program.previous" ] || { echo "the previous program is missing" >&2 && return 1; }
+    ln -f "$program" "$staged.failed"
+    cp -p "$program.previous" "$staged"
+    activate_staged
+    if ! start restart; then
+        mv -f "$staged.failed" "$program"
+        systemctl restart --no-block quorate
+        return 1
+    fi
+}
+
+# The separate stop shows other runs at once that the node is gone.
+reboot_host() {
+    systemctl stop quorate
+    touch /run/quorate-rebooting
+    systemctl reboot || { rm /run/quorate-rebooting && start start && return 1; }
+}
+
+clean_up() {
+    locate
+    stop_listening
+    rm -rf "$work" "$staged" "$staged.failed"
+}
+
+# Each request is a line with the size of its input and a command, followed by the input.
+serve() {
+    [ -d /run/systemd/system ] || { echo "quorate-refused it does not run systemd" && exit; }
+    exec 9>/run/quorate-deploy.lock
+    flock -w 10 9 || { echo quorate-locked && exit; }
+    clean_up
+    trap clean_up EXIT
+    trap 'exit 1' HUP INT PIPE TERM
+    mkdir "$work"
+    echo quorate-ready
+    while read -r bytes request; do
+        head -c "$bytes" | {
+            (
+                locate
+                set -e
+                eval "$request"
+            ) >"$work/output" 2>"$work/errors"
+            echo $? >"$work/status"
+            cat >/dev/null
+        }
+        echo "quorate-result $(cat "$work/status") $(base64 -w 0 "$work/output") $(base64 -w 0 "$work/errors")"
+    done
+}
+
+serve

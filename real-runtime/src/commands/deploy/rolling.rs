@@ -1,0 +1,153 @@
+//! `quorate upgrade` and `quorate reboot`: restart the nodes one at a time.
+
+use super::cluster::{Cluster, Member};
+use super::host::RemoteHost;
+use super::program::{Programs, Staged};
+use super::session::{Outcome, SessionError};
+use super::{Binaries, Existing, checks};
+use crate::commands::admin::render::table;
+use crate::commands::output::print_line;
+use clap::Args;
+use quorate_common::error::Failure;
+use quorate_common::noun::counted;
+
+/// Install this version on all hosts, one at a time, after a backup
+#[derive(Args)]
+#[command(after_help = "Example:\n  quorate upgrade lab")]
+pub(crate) struct UpgradeOptions {
+    #[command(flatten)]
+    existing: Existing,
+    #[command(flatten)]
+    binaries: Binaries,
+}
+
+/// Reboot all hosts, one at a time
+#[derive(Args)]
+#[command(after_help = "Example:\n  quorate reboot lab")]
+pub(crate) struct RebootOptions {
+    #[command(flatten)]
+    existing: Existing,
+}
+
+/// Locks and checks all hosts. The members that are down come first, because no other one may stop.
+fn open(existing: &Existing) -> Result<(Cluster, Vec<Member>), Failure> {
+    let mut cluster = Cluster::find(existing.lab()?, existing.access.sudo()?, None)?;
+    cluster.lock_all(None)?;
+    cluster.hosts.iter_mut().try_for_each(|host| checks::resources(host, checks::RESTART_KIB))?;
+    let mut members = cluster.members.clone();
+    members.sort_by_key(|member| member.is_live);
+    Ok((cluster, members))
+}
+
+fn confirm(existing: &Existing, cluster: &Cluster, verb: &str, count: usize) -> Result<(), Failure> {
+    let effect = if cluster.is_replicated() { "while the others serve" } else { "while its clients wait" };
+    existing.confirmation.ask(&format!("{verb} {}, each {effect}", counted(count as u64, "host")))?;
+    cluster.lab.save()
+}
+
+/// Runs `quorate upgrade`.
+pub(in crate::commands) fn upgrade(
+    UpgradeOptions { existing, binaries }: &UpgradeOptions,
+) -> Result<(), Failure> {
+    let mut programs = Programs::new(&binaries.binary)?;
+    let (mut cluster, members) = open(existing)?;
+    let (mut outdated, mut rows) = (Vec::new(), Vec::new());
+    for member in members {
+        let index = cluster.connect(&member.address)?;
+        let host = &mut cluster.hosts[index];
+        let Staged { version, checksum } = programs.stage(host)?;
+        if host.facts.installed.as_ref() != Some(&checksum) {
+            host.session.run("use its configuration with the new version", &["check_staged"], &[])?;
+        }
+        let is_done = member.is_live && [&host.facts.installed, &host.facts.running] == [&Some(checksum); 2];
+        let action = if is_done { "keep".to_owned() } else { format!("install {version}") };
+        rows.push([
+            host.name().to_owned(),
+            member.node.to_string(),
+            installed_version(host).to_owned(),
+            action,
+        ]);
+        outdated.extend((!is_done).then_some((index, member, version)));
+    }
+    print_line(&format!("\n{}", table(["host", "node", "version", "action"], rows)))?;
+    if !outdated.is_empty() {
+        print_line("Once all nodes run the new version, the old one may refuse their data.")?;
+        confirm(existing, &cluster, "upgrade", outdated.len())?;
+    }
+    // A single node that is down can give no backup, and a repeated run has taken one.
+    if let Some((index, ..)) = outdated.iter().find(|(_, member, _)| member.is_live) {
+        let host = &mut cluster.hosts[*index];
+        let label = installed_version(host).replace(|it: char| !it.is_ascii_alphanumeric() && it != '.', " ");
+        let name =
+            format!("before-upgrade-from-{}.backup", Vec::from_iter(label.split_whitespace()).join("-"));
+        host.report("taking a backup")?;
+        let path = host.session.run("take a backup", &["take_backup", &name], &[])?;
+        host.report(&format!("the backup is {}", path.trim()))?;
+    }
+    for (index, member, version) in &outdated {
+        cluster.await_safe_to_stop(member.node, existing.timeout())?;
+        let host = &mut cluster.hosts[*index];
+        host.report(&format!("restarting node {} with {version}", member.node))?;
+        let restarted =
+            host.session.run("run the new version", &["upgrade"], &[]).and_then(|_| host.await_ready());
+        restarted.map_err(|cause| roll_back(host, &cause))?;
+    }
+    cluster
+        .members
+        .clone()
+        .iter()
+        .take(2)
+        .try_for_each(|it| cluster.await_caught_up(it.node, existing.timeout()))?;
+    print_line("all nodes run the new version; `quorate members --wide` shows it")
+}
+
+fn installed_version(host: &RemoteHost) -> &str {
+    host.facts.version.as_deref().unwrap_or_default().trim_start_matches("quorate ")
+}
+
+/// Tries the previous program, and describes the state in which the upgrade ends.
+fn roll_back(host: &mut RemoteHost, cause: &Failure) -> Failure {
+    let restored = host
+        .session
+        .run("go back to the previous version", &["roll_back"], &[])
+        .and_then(|_| host.await_ready());
+    Failure::run(match restored {
+        Ok(()) => format!("{cause}\nThat node runs its previous version again, and the upgrade has stopped."),
+        Err(error) => {
+            format!("{cause}\n{error}\nThe upgrade has stopped. Fix that node, and repeat the command.")
+        }
+    })
+}
+
+/// Runs `quorate reboot`.
+pub(in crate::commands) fn reboot(RebootOptions { existing }: &RebootOptions) -> Result<(), Failure> {
+    let (mut cluster, members) = open(existing)?;
+    confirm(existing, &cluster, "reboot", members.len())?;
+    for Member { node, address, .. } in &members {
+        cluster.await_safe_to_stop(*node, existing.timeout())?;
+        cluster.lab.hosts.rebooting = Some(address.to_string());
+        cluster.lab.save()?;
+        let index = cluster.connect(address)?;
+        let mut host = cluster.hosts.remove(index);
+        host.report("rebooting")?;
+        let refusal = match host.session.try_run(&["reboot_host"], &[]) {
+            Ok(Outcome { has_succeeded: false, errors, .. }) if !errors.is_empty() => {
+                Some(host.failure(&format!("cannot reboot: {errors}")))
+            }
+            // The shutdown can end the step, or its connection.
+            Ok(_) | Err(SessionError::Connection(_)) => None,
+            Err(SessionError::Other(failure)) => Some(failure),
+        };
+        drop(host);
+        let mut host = RemoteHost::await_reboot(&cluster.lab.target(address), &mut cluster.sudo)?;
+        cluster.lab.hosts.rebooting = None;
+        cluster.lab.save()?;
+        refusal.map_or(Ok(()), Err)?;
+        host.session.run("start the node", &["start", "start"], &[])?;
+        host.await_ready()?;
+        host.report(&format!("node {node} serves again"))?;
+        cluster.hosts.push(host);
+    }
+    members.last().map_or(Ok(()), |last| cluster.await_caught_up(last.node, existing.timeout()))?;
+    print_line("all hosts have rebooted")
+}

@@ -1,0 +1,102 @@
+"""Upgrades, reboots, repairs and grows a cluster that was installed by hand, under reference sensors.
+
+Each command is interrupted at every step. In the end, the archive must have every reading.
+"""
+
+import os
+import shlex
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+
+from machines import TOP, as_root, boot, destroy, interrupt_each_step, query, refuse, report, run, succeed, wait_until
+
+SENSORS = 20
+HOSTS = (1, 2, 3)
+ADDRESSES = [f"192.0.2.{host}" for host in HOSTS]
+CONNECTION = "--connection lab/connection.toml"
+RULES = """acl = [
+    { access = "allow", action = "all", filter = "lab/%u/#" },
+    { access = "allow", action = "subscribe", filter = "lab/#", user = "sensor-0" },
+]
+"""
+# A version that passes all checks, but cannot serve.
+BROKEN = """#include <stdio.h>
+int main(int count, char **words) { puts("quorate 9.9.9"); return words[1][0] != '-' && words[1][0] != 'c'; }
+"""
+
+
+def install_by_hand(old: str) -> None:
+    build = TOP / "real-runtime/deploy/debian/build"
+    boot(*HOSTS, package=succeed(f"env DPKG_DEB_COMPRESSOR_TYPE=none {build} {old} .").strip())
+    Path("rules.toml").write_text(RULES)
+    succeed(f"{old} prepare lab --acl rules.toml {' '.join(ADDRESSES)}")
+    for host in HOSTS:
+        succeed(f"scp -qr lab/node-{host} lab-{host}:")
+        succeed(f"ssh lab-{host} 'sudo quorate install node-{host} && sudo systemctl restart quorate'")
+    Path("users.csv").write_text("user\n" + "".join(f"sensor-{number}\n" for number in range(SENSORS)))
+    change = f"{old} limits {CONNECTION} unset bytes_per_second_max"
+    wait_until("the cluster accepts settings", lambda: run(change).returncode == 0)
+    succeed(f"{old} users {CONNECTION} import users.csv --yes")
+    succeed(f"{old} recorder {CONNECTION} lab/+/reading old.db --setup-only")
+
+
+def recorded_since(time: str) -> int:
+    return run(f"quorate export old.db --since {time}").stdout.count("\n") - 1
+
+
+def upgrade() -> None:
+    subprocess.run(["cc", "-x", "c", "-o", "broken", "-"], input=BROKEN, text=True, check=True)
+    as_root(3, "mount -t tmpfs -o size=9m full /var/lib/quorate")
+    refuse("quorate upgrade lab --yes", "free some space", *HOSTS)
+    as_root(3, "umount /var/lib/quorate")
+    before = as_root(1, "quorate --version")
+    failed = run("quorate upgrade lab --binary broken --yes")
+    assert "runs its previous version again" in failed.stderr, failed.stdout + failed.stderr
+    assert [as_root(host, "quorate --version") for host in HOSTS] == [before] * 3
+    report(failed.stderr.strip())
+
+    interrupt_each_step("quorate upgrade lab --yes")
+    version = succeed("quorate --version")
+    assert all(member["commit"] in version for member in query("members")["members"])
+    assert "8570a3e1" in as_root(1, "ls /var/lib/quorate-backups")
+    print(succeed(f"quorate members --wide {CONNECTION}"))
+
+
+def main() -> None:
+    install_by_hand(os.environ["RELEASED"] + "/quorate")
+    recorder = subprocess.Popen(shlex.split("quorate recorder old.db"), stderr=subprocess.DEVNULL)
+    arguments = ["users-passwords.csv", "lab/certs/ca.crt", "sent.json", *(f"{it}:8883" for it in ADDRESSES)]
+    fleet = subprocess.Popen(["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL)
+    wait_until("the sensors send", lambda: recorded_since("1d") > SENSORS)
+    upgrade()
+
+    # The archive takes over from the recorder.
+    succeed(f"quorate archive {CONNECTION} add lab/+/reading")
+    started = datetime.now(UTC).isoformat()
+    wait_until("the recorder has passed that time", lambda: recorded_since(started) > 3 * SENSORS)
+    recorder.terminate()
+    recorder.wait()
+    report(succeed(f"quorate archive {CONNECTION} import old.db").strip())
+
+    for host in HOSTS:
+        as_root(host, "touch /run/before-reboot")
+    interrupt_each_step("quorate reboot lab --yes")
+    assert not any("before-reboot" in as_root(host, "ls /run") for host in HOSTS)
+
+    destroy(1)
+    boot(1, 4)
+    interrupt_each_step("quorate replace-host lab 192.0.2.1 --yes")
+    interrupt_each_step("quorate add-host lab lab-4 --yes")
+    members = query("members")
+    assert [member["node"] for member in members["members"]] == [2, 3, 4, 5] and not members["faults"], members
+
+    fleet.terminate()
+    assert fleet.wait(60) == 0
+    urls = " ".join(f"https://192.0.2.{host}:9883" for host in (1, 2, 3, 4))
+    check = f"python {TOP}/tests/sensors/check_archive.py users-passwords.csv sent.json {urls}"
+    report(succeed(f"env SSL_CERT_FILE=lab/certs/ca.crt {check}").strip())
+
+
+if __name__ == "__main__":
+    main()
