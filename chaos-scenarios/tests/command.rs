@@ -1,4 +1,4 @@
-//! The behaviour of `chaos` in pipes and under signals.
+//! The behaviour of `chaos`: its help, in pipes, and under signals.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader};
@@ -16,6 +16,47 @@ fn end(child: Child) -> (Option<i32>, String, String) {
     let output = child.wait_with_output().expect("the child can be waited for");
     let text = |bytes| String::from_utf8(bytes).expect("the output is UTF-8");
     (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+#[test]
+fn the_help_groups_the_commands_by_task() {
+    let (status, help, _) = end(start(&["--help"]));
+    assert_eq!(status, Some(0), "{help}");
+    for group in [
+        "Find and explain failures:\n  run ",
+        "Compare architectures:\n  compare ",
+        "Test your own software:\n  client ",
+        "Develop Quorate:\n  check ",
+        "Tools:\n  completions ",
+    ] {
+        assert!(help.contains(group), "{group:?} is not in:\n{help}");
+    }
+    assert!(!help.contains("Commands:") && !help.contains("parent process"), "{help}");
+    assert!(help.lines().all(|line| line.len() <= 100), "{help}");
+}
+
+#[test]
+fn the_examples_of_the_help_do_what_they_say() {
+    let outcomes = [
+        ("show the built-in scenarios", 0, "\nqueued-at-crash "),
+        ("run 20 seeds of one of them", 0, "\n20 seeds, 0 violations"),
+        ("replay a run that passes", 0, "all promises hold"),
+        ("see it fail with a bug", 1, "\nviolated invariant "),
+        ("minimize that failure", 1, "\nreduced: "),
+    ];
+    let (_, help, _) = end(start(&["--help"]));
+    let examples: Vec<&str> = help.lines().filter_map(|line| line.strip_prefix("  chaos ")).collect();
+    assert_eq!(examples.len(), outcomes.len(), "{help}");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    for (example, (description, status, expected)) in examples.into_iter().zip(outcomes) {
+        let arguments = example.strip_suffix(description).expect("the example has this description");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
+        command.args(arguments.split_whitespace()).current_dir(folder.path());
+        let output = command.output().expect("chaos starts");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(status), "{example}:\n{text}");
+        assert!(text.contains(expected), "{example}:\n{text}");
+    }
 }
 
 #[test]

@@ -7,17 +7,24 @@ use super::{client, demo, record, torture};
 use crate::run::engines::{Engine, subprocess};
 use clap::{CommandFactory as _, Parser};
 use clap_complete::Shell;
+use quorate_common::help;
 
-/// The width of help texts in characters, however wide the terminal is.
-const HELP_WIDTH: usize = 100;
+/// The headings in `--help`, each with its first subcommand.
+const HEADINGS: [(&str, &str); 5] = [
+    ("Find and explain failures", "run"),
+    ("Compare architectures", "compare"),
+    ("Test your own software", "client"),
+    ("Develop Quorate", "check"),
+    ("Tools", "completions"),
+];
 
 const AFTER_HELP: &str = "\
 Examples:
-  chaos run --seeds 2000                run 2,000 single-node seeds
-  chaos run --cluster --seeds 1000      run 1,000 cluster seeds
-  chaos run plant.toml --seeds 1000     run your own scenario file
-  chaos replay qos2-replay 5            replay one run
-  chaos shrink qos2-replay 5            minimize a failing run and explain it
+  chaos list scenarios                                               show the built-in scenarios
+  chaos run --scenario queued-at-crash --seeds 20                    run 20 seeds of one of them
+  chaos replay queued-at-crash 5                                     replay a run that passes
+  chaos replay queued-at-crash 5 --seeded-bug early-acknowledgement  see it fail with a bug
+  chaos shrink queued-at-crash 5 --seeded-bug early-acknowledgement  minimize that failure
 
 Exit status: 0 all invariants hold, 1 an invariant is violated, 2 usage error, 3 no progress after all \
 faults have healed, 4 the broker panicked, 5 a run was not deterministic.";
@@ -25,44 +32,44 @@ faults have healed, 4 the broker panicked, 5 a run was not deterministic.";
 /// Injects faults into the broker and checks its invariants. The same seed gives the same run
 #[derive(Parser)]
 #[command(name = "chaos", version)]
-#[command(max_term_width = HELP_WIDTH, after_help = AFTER_HELP)]
+#[command(max_term_width = help::WIDTH, after_help = AFTER_HELP)]
 pub(crate) enum Command {
-    /// Lists the scenarios, invariants, exemptions, faults, markers or seeded bugs
-    List(list::ListArgs),
     /// Runs many seeds and checks the invariants of each run
     Run(run::RunArgs),
-    /// Verifies and combines the parts of a campaign or an experiment (`--shard I/N --json FILE`)
-    Merge(merge::MergeArgs),
     /// Replays one run, verifies that it is deterministic, and reports the verdict
     Replay(replay::ReplayArgs),
     /// Minimizes a failing run and explains it
     Shrink(shrink::ShrinkArgs),
     /// Finds the moment that decides a failure, by reseeding the run at different times
     Why(why::WhyArgs),
+    /// Lists the scenarios, invariants, exemptions, faults, markers or seeded bugs
+    List(list::ListArgs),
+    /// Verifies and combines the parts of a campaign or an experiment (`--shard I/N --json FILE`)
+    Merge(merge::MergeArgs),
+    /// Compares architectures under the same clients and faults, or varies any key of a file
+    Compare(compare::CompareArgs),
+    /// Runs two architectures side by side as real processes, with a web page that injects faults
+    #[cfg(not(madsim))]
+    Demo(demo::DemoArgs),
+    /// Records a running broker's traffic as a file for `chaos compare --deployment`
+    #[cfg(not(madsim))]
+    Record(record::RecordArgs),
+    /// Fits the cost model of `chaos compare` to this host; needs root for CPU quotas
+    Fit(fit::FitArgs),
+    /// Kills shard leaders and measures the failover time, in simulated time
+    Failover(failover::FailoverArgs),
+    /// Tests your own MQTT client, a program or a device, behind a fault proxy
+    #[cfg(not(madsim))]
+    Client(client::ClientArgs),
+    /// Injects faults into any MQTT broker or a running cluster, and checks its clients' history
+    #[cfg(not(madsim))]
+    Torture(torture::TortureArgs),
     /// Checks fault-free runs against a model of MQTT or a single node, or for superlinear cost
     Check(check::CheckArgs),
     /// Tests the checkers: edits the histories of passing runs, and counts the edits that they detect
     Mutate(mutate::MutateArgs),
-    /// Compares architectures under the same clients and faults, or varies any key of a file
-    Compare(compare::CompareArgs),
-    /// Records a running broker's traffic as a file for `chaos compare --deployment`
-    #[cfg(not(madsim))]
-    Record(record::RecordArgs),
-    /// Tests your own MQTT client, a program or a device, behind a fault proxy
-    #[cfg(not(madsim))]
-    Client(client::ClientArgs),
-    /// Fits the cost model of `chaos compare` to this host; needs root for CPU quotas
-    Fit(fit::FitArgs),
     /// Regenerates the data, charts and slides in docs/report; run it in the repository
     Study(compare::StudyArgs),
-    /// Kills shard leaders and measures the failover time, in simulated time
-    Failover(failover::FailoverArgs),
-    /// Runs two architectures side by side as real processes, with a web page that injects faults
-    #[cfg(not(madsim))]
-    Demo(demo::DemoArgs),
-    /// Injects faults into any MQTT broker or a running cluster, and checks its clients' history
-    #[cfg(not(madsim))]
-    Torture(torture::TortureArgs),
     /// Executes one run and prints its result for the parent process
     #[command(name = subprocess::SUBCOMMAND, hide = true)]
     Worker(worker::WorkerArgs),
@@ -74,6 +81,16 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Defines the whole command line. The help lists the subcommands in the order of their variants.
+    pub(crate) fn definition() -> clap::Command {
+        let root = Command::command();
+        let commands: Vec<(&str, String)> = (root.get_subcommands().filter(|it| !it.is_hide_set()))
+            .map(|it| (it.get_name(), it.get_about().map(ToString::to_string).unwrap_or_default()))
+            .collect();
+        let template = help::template(&commands, &HEADINGS);
+        root.help_template(template)
+    }
+
     /// Runs the subcommand, and returns its exit status.
     pub(crate) fn run(&self) -> Result<u8, String> {
         match self {

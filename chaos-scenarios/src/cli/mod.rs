@@ -34,7 +34,7 @@ mod worker;
 
 use crate::check::trial::Ending;
 use crate::run::engines::Engine;
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::FromArgMatches as _;
 use command::Command;
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -74,7 +74,7 @@ pub fn main() -> ExitCode {
 /// not recompile this library.
 pub fn main_with_version(version: &'static str) -> ExitCode {
     sim::panics::listen();
-    let matches = Command::command().version(*VERSION.get_or_init(|| version)).try_get_matches();
+    let matches = Command::definition().version(*VERSION.get_or_init(|| version)).try_get_matches();
     let command = match matches.and_then(|mut matches| Command::from_arg_matches_mut(&mut matches)) {
         Ok(command) => command,
         Err(error) => {

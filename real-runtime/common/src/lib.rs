@@ -14,6 +14,7 @@ pub mod config;
 pub mod duration;
 pub mod error;
 pub mod escape;
+pub mod help;
 pub mod mosquitto_conf;
 pub mod noun;
 pub mod output;

@@ -39,7 +39,6 @@ mod admin;
 mod advice;
 mod args;
 pub mod build_profile;
-mod help;
 mod invitation;
 mod node_selector;
 mod operator_client;
@@ -50,6 +49,7 @@ mod tests;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use quorate_common::error::Failure;
+use quorate_common::help;
 use quorate_server::{output, runtime};
 
 const EXAMPLES: &str = "\
@@ -162,7 +162,12 @@ pub fn run_with_version(version: &'static str) -> Result<(), Failure> {
 
 /// Defines the whole command line.
 pub(crate) fn command() -> clap::Command {
-    help::with_groups(Cli::command(), &HEADINGS)
+    let root = Cli::command();
+    let commands: Vec<(&str, String)> = (root.get_subcommands())
+        .map(|it| (it.get_name(), it.get_about().map(ToString::to_string).unwrap_or_default()))
+        .collect();
+    let template = help::template(&commands, &HEADINGS);
+    root.max_term_width(help::WIDTH).help_template(template)
 }
 
 /// Parses the process arguments with `definition`, which comes from [`command`].
