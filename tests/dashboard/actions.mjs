@@ -29,15 +29,16 @@ let served; // the node whose page is open
 const TESTS = {
   async "only the admin token enables actions"() {
     const client = await cluster.accepted(html("observed"));
-    await page.shows("This node requires a token");
+    await page.shows("This node requires a token", "lab/admin-token");
     await page.fill({ token: MONITOR_TOKEN });
     await tab.press("Enter");
     await page.click("Clients");
     await page.lists(html("observed"));
-    await page.shows("Read-only. Log in to make changes.");
+    await page.shows("Read-only", "Log out");
+    assert.doesNotMatch(await tab.value(`document.querySelector("#account").innerText`), /Log in/);
     assert.ok((await countOf("[data-admin]:disabled[title*='Log in']")) > 5);
     assert.equal(await countOf("[data-admin]:enabled"), 0);
-    await page.click("Log in");
+    await page.click("Use admin token");
     for (const token of [MONITOR_TOKEN, "wrong"]) {
       await page.fill({ token });
       await page.click("Log in");
@@ -529,7 +530,7 @@ const TESTS = {
     await page.shows("Read-only", "Log in to see the history");
     await logIn(user.password);
     await page.shows("min -80.5 · max -79", "1 topic");
-    await page.click("Log in");
+    await page.click("Use admin token");
     await page.submit("Log in", { token: ADMIN_TOKEN });
     await page.shows("min 37 · max 37", "2 topics");
     await page.click("Nodes");

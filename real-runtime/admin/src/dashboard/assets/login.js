@@ -51,8 +51,10 @@ export function showRole() {
   root.dataset.role = isAdmin ? "admin" : "monitor";
   $("account").hidden = false;
   $("login").hidden = isAdmin;
-  $("logout").hidden = !isAdmin && tokens.get("monitor") === null && readerName() === null;
-  setText($("role"), isAdmin ? "Administrator" : "Read-only. Log in to make changes.");
+  const isLoggedIn = isAdmin || tokens.get("monitor") !== null || readerName() !== null;
+  $("logout").hidden = !isLoggedIn;
+  setText($("login"), isLoggedIn ? "Use admin token" : "Log in");
+  setText($("role"), isAdmin ? "Administrator" : isLoggedIn ? "Read-only" : "Read-only. Log in to make changes.");
   document.querySelectorAll("[data-admin]").forEach(applyRole);
 }
 
@@ -60,7 +62,9 @@ $("login").addEventListener("click", () =>
   openForm({
     title: "Log in",
     text: [
-      "Enter the admin token: the first line of the file that ",
+      "Enter the admin token. It is in ",
+      make("code", "lab/admin-token"),
+      " on the computer that set up the cluster, and on each node in the file that ",
       make("code", "admin.token_file"),
       " names in the node's configuration. This browser tab keeps the token until you log out or close it.",
     ],
