@@ -1,4 +1,4 @@
-# Three nodes on one machine, and with the profile `monitoring` Prometheus and Grafana. How to start them: docs/guide/operations.md.
+# Three nodes on one machine, and with the profile `monitoring` Prometheus and Grafana. How to start them: docs/guide/containers.md.
 
 x-node: &node
   image: ${QUORATE_IMAGE:-quorate}

@@ -1,5 +1,5 @@
 # Three nodes of Quorate: kubectl apply -k real-runtime/deploy/cluster
-# Create the files in secrets/ first; see docs/guide/operations.md.
+# Create the files in secrets/ first; see docs/guide/containers.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [services.yaml, statefulset.yaml]

@@ -5,7 +5,7 @@ metadata:
   labels: { app.kubernetes.io/name: quorate }
 spec:
   serviceName: quorate
-  # `kubectl apply` deletes the pods beyond this number, even if they hold replicas. Remove their nodes from the cluster first; see docs/guide/operations.md.
+  # `kubectl apply` deletes the pods beyond this number, even if they hold replicas. Remove their nodes from the cluster first; see docs/guide/containers.md.
   replicas: 3
   # Pod quorate-1 is node 1. Needs Kubernetes 1.27.
   ordinals: { start: 1 }

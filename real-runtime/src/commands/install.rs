@@ -57,7 +57,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let owner = fs::metadata(&target).map_err(|error| {
         Failure::run(format!(
             "cannot use {}: {error}; install the package first, or set up the service by hand \
-             (docs/guide/operations.md)",
+             (docs/reference/by-hand.md)",
             target.display()
         ))
     })?;

@@ -80,8 +80,8 @@ fn the_encrypted_cluster_of_the_guide_serves_and_stops_cleanly() {
     if !has_loopback_network() || !have_mosquitto() {
         return;
     }
-    let (_, section) = include_str!("../../../docs/guide/deployment.md")
-        .split_once("\n## Three servers\n")
+    let (_, section) = include_str!("../../../docs/reference/by-hand.md")
+        .split_once("\n## A cluster on one computer\n")
         .expect("the page has the section");
     let section = section.split_once("\n## ").expect("another section follows").0;
     let [host, ..] = free_hosts::<3>().map(|host| host.to_string());

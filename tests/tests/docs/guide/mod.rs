@@ -1,4 +1,5 @@
-//! Runs every fenced block in `docs/guide` and `docs/tutorials`, unchanged and in the order of its page.
+//! Runs every fenced block in `docs/guide`, `docs/tutorials` and `docs/reference/by-hand.md`, unchanged and in
+//! the order of its page.
 //!
 //! [`page`] describes the markers that say how a block is run, and [`shell`] the sandbox. Commands
 //! use the real programs, except for `cargo`, `sudo`, `docker`, `kubectl` and `sendmail`:
@@ -17,10 +18,9 @@ use tests::sources::{files_in, read, relative, root, rust_files};
 use tests::{chaos_binary, poll_within, quorate_binary, succeed};
 
 /// Words in commands, each with the external program that it needs.
-const EXTERNAL_PROGRAMS: [(&str, &str); 15] = [
+const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
     ("curl", "curl"),
     ("dist", "dpkg-deb"),
-    ("gnuplot", "gnuplot"),
     ("haproxy", "haproxy"),
     ("micropython", "micropython"),
     ("mosquitto", "mosquitto"),
@@ -58,6 +58,7 @@ pages! {
     GUIDE in "docs/guide";
     administration: "administration.md",
     alerts: "alerts.md",
+    archive: "archive.md",
     backlog: "backlog.md",
     backup: "backup.md",
     balancing: "balancing.md",
@@ -65,15 +66,15 @@ pages! {
     bridges: "bridges.md",
     chaos: "chaos.md",
     clients: "clients.md",
+    containers: "containers.md",
     database: "database.md",
-    deployment: "deployment.md",
+    deploy: "deploy.md",
     devices: "devices.md",
     experiments: "experiments.md",
     extending: "extending.md",
     geography: "geography.md",
     hardware: "hardware.md",
     install: "install.md",
-    maintenance: "maintenance.md",
     monitoring: "monitoring.md",
     mosquitto: "mosquitto.md",
     operations: "operations.md",
@@ -85,6 +86,11 @@ pages! {
     small_machines: "small-machines.md",
     topics: "topics.md",
     torture: "torture.md",
+}
+
+pages! {
+    REFERENCE in "docs/reference";
+    by_hand: "by-hand.md",
 }
 
 #[test]
@@ -103,7 +109,7 @@ fn every_page_has_a_test() {
 
 #[test]
 fn other_jobs_read_the_blocks_that_are_left_to_them() {
-    for path in guide_pages() {
+    for path in tested_pages() {
         for step in load(&path).sessions.iter().flatten() {
             let Action::RunBy { job, selector } = &step.action else { continue };
             let page = relative(&path).replace("docs/", "");
@@ -126,6 +132,8 @@ fn job_sources(job: &str) -> String {
             let mut files = rust_files(&root().join("ci"));
             files.retain(|file| file.with_extension("").iter().any(|part| part == name));
             files.push(root().join(job));
+            let suites = std::fs::read_dir(root().join("tests").join(name)).into_iter().flatten().flatten();
+            files.extend(suites.map(|entry| entry.path()).filter(|path| path.is_file()));
             files
         }
         None => rust_files(&root().join(job)),
@@ -138,7 +146,7 @@ fn job_sources(job: &str) -> String {
 #[test]
 fn inline_commands_and_options_exist() {
     let options = stdout_of(quorate_binary(), &["config"]);
-    for path in guide_pages() {
+    for path in tested_pages() {
         for span in load(&path).spans {
             let place = format!("{}: `{span}`", relative(&path));
             match span.split_whitespace().collect::<Vec<_>>()[..] {
@@ -175,6 +183,10 @@ fn guide_pages() -> Vec<PathBuf> {
     ["docs/guide", "docs/tutorials"].iter().flat_map(|folder| files_in(&root().join(folder), "md")).collect()
 }
 
+fn tested_pages() -> Vec<PathBuf> {
+    guide_pages().into_iter().chain(REFERENCE.iter().map(|page| root().join(page))).collect()
+}
+
 fn load(path: &Path) -> Page {
     page::parse(&read(path)).unwrap_or_else(|cause| panic!("{}: {cause}", relative(path)))
 }
@@ -205,7 +217,8 @@ fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
     if words.contains(&"mean.py") && shell.run("python3 -c 'import pandas'").0 != 0 {
         return Some("pandas");
     }
-    if words.contains(&"paho_sensor.py") && shell.run("python3 -c 'import paho.mqtt.enums'").0 != 0 {
+    let uses_paho = words.iter().any(|word| word.ends_with("paho_sensor.py"));
+    if uses_paho && shell.run("python3 -c 'import paho.mqtt.enums'").0 != 0 {
         return Some("paho-mqtt");
     }
     if words.contains(&"start_nginx") && shell.run("test -f \"$nginx_stream_module\"").0 != 0 {

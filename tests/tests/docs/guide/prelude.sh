@@ -43,7 +43,7 @@ use_client_packages() {
     PATH="$(dirname "$QUORATE")/../clients/bin:$PATH"
 }
 
-# The cluster of "Three servers" in deployment.md.
+# The cluster of "A cluster on one computer" in docs/reference/by-hand.md.
 prepare_lab() {
     echo 'correct horse' | quorate passwd --stdin passwords alice &&
         quorate prepare lab 127.0.0.1 127.0.0.2 127.0.0.3
