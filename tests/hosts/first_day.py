@@ -3,7 +3,6 @@
 import json
 import os
 import pty
-import re
 import shlex
 import shutil
 import ssl
@@ -11,7 +10,7 @@ import subprocess
 import urllib.request
 from pathlib import Path
 
-from machines import TOP, as_root, boot, interrupt_each_step, query, refuse, report, state, succeed, wait_until
+from machines import as_root, boot, commands, interrupt_each_step, query, refuse, report, state, succeed, wait_until
 
 PASSWORD = "--sudo-password-file ../sudo-password"
 DEPLOY = f"quorate deploy lab lab-1 lab-2 lab-3 --yes {PASSWORD}"
@@ -78,8 +77,7 @@ def has_history(address: str, topic: str) -> bool:
 
 
 def follow_the_guide() -> None:
-    page = (TOP / "docs/guide/deploy.md").read_text().split("## Look at the readings")[0]
-    deploy, add_sensor, sensor = re.findall(r"^\$ (.*)", page, re.MULTILINE)
+    deploy, add_sensor, sensor = commands("guide/deploy.md", "Start the cluster", "Connect a sensor")
     output = run_in_terminal(deploy, {"sudo on lab-2: ": "open sesame", "[y/N] ": "y"})
     print(output + succeed(add_sensor))
     with subprocess.Popen(shlex.split(sensor)) as process:
@@ -88,6 +86,11 @@ def follow_the_guide() -> None:
         finally:
             process.kill()
     report("three commands have led to a reading in the history")
+    script = "\n".join(commands("guide/deploy.md", "Look at the readings"))
+    answers = {"Password: ": "wonder", "Repeat the password: ": "wonder"}
+    print(run_in_terminal(shlex.join(["bash", "-ec", script]), answers))
+    export = "quorate export --connection lab/connection.toml --user alice"
+    assert "lab/freezer/reading" in succeed(f"env QUORATE_PASSWORD=wonder {export}")
 
     secrets = ["open sesame", Path("lab/certs/ca.key").read_text().splitlines()[1]]
     secrets += [Path(f"lab/node-1/{name}").read_text().strip() for name in ["admin-token", "cluster-secret"]]

@@ -45,10 +45,17 @@ def state(host: int) -> str:
         r"""cd /; getent passwd quorate | cut -d: -f 1,6; sha256sum usr/bin/quorate 2>/dev/null || true
         find etc/quorate etc/systemd/system/*quorate* etc/systemd/system/*/quorate* usr/bin/*quorate* \
             usr/bin/.quorate* run/quorate-deploy var/lib/quorate* tmp/ var/tmp/ home/admin/ -maxdepth 1 \
-            ! -path 'var/lib/quorate*/*' ! -name 'systemd-private*' -printf '%p %u %m\n' 2>/dev/null | sort
+            ! -path 'var/lib/quorate*/*' ! -name 'systemd-private*' ! -name '.sudo*' \
+            -printf '%p %u %m\n' 2>/dev/null | sort
         ls -d var/lib/quorate/node-* 2>/dev/null || true
         systemctl is-active quorate quorate-backup.timer || true""",
     )
+
+
+def commands(page: str, *headings: str) -> list[str]:
+    """The example commands in some sections of the manual."""
+    sections = [part for part in (TOP / "docs" / page).read_text().split("\n## ") if part.startswith(headings)]
+    return re.findall(r"^\$ ((?:.*\\\n)*.*)", "\n".join(sections), re.MULTILINE)
 
 
 def run(line: str) -> subprocess.CompletedProcess[str]:
@@ -93,8 +100,10 @@ def interrupt_each_step(line: str) -> None:
             output = ""
             for text in process.stdout or []:
                 output += text
-                if STEP.match(text) and text not in seen:
-                    seen.add(text)
+                # The checks change nothing, so they are interrupted at only one host.
+                step = re.sub(r".*: (checking|trying) ", r"\1 ", text)
+                if STEP.match(text) and step not in seen:
+                    seen.add(step)
                     # This lets the step begin. Any other moment must be safe as well.
                     time.sleep(0.03)
                     process.kill()

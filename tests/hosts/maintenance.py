@@ -5,11 +5,12 @@ Each command is interrupted at every step. In the end, the archive must have eve
 
 import os
 import shlex
+import shutil
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
-from machines import TOP, as_root, boot, destroy, interrupt_each_step, query, refuse, report, run, succeed, wait_until
+from machines import TOP, as_root, boot, commands, destroy, interrupt_each_step, query, refuse, report, run, succeed, wait_until
 
 SENSORS = 20
 HOSTS = (1, 2, 3)
@@ -59,7 +60,7 @@ def upgrade() -> None:
     interrupt_each_step("quorate upgrade lab --yes")
     version = succeed("quorate --version")
     assert all(member["commit"] in version for member in query("members")["members"])
-    assert "8570a3e1" in as_root(1, "ls /var/lib/quorate-backups")
+    assert "before-upgrade-from" in as_root(1, "ls /var/lib/quorate-backups")
     print(succeed(f"quorate members --wide {CONNECTION}"))
 
 
@@ -87,15 +88,18 @@ def main() -> None:
     destroy(1)
     boot(1, 4)
     interrupt_each_step("quorate replace-host lab 192.0.2.1 --yes")
-    interrupt_each_step("quorate add-host lab lab-4 --yes")
-    members = query("members")
-    assert [member["node"] for member in members["members"]] == [2, 3, 4, 5] and not members["faults"], members
 
     fleet.terminate()
     assert fleet.wait(60) == 0
-    urls = " ".join(f"https://192.0.2.{host}:9883" for host in (1, 2, 3, 4))
+    urls = " ".join(f"https://{address}:9883" for address in ADDRESSES)
     check = f"python {TOP}/tests/sensors/check_archive.py users-passwords.csv sent.json {urls}"
     report(succeed(f"env SSL_CERT_FILE=lab/certs/ca.crt {check}").strip())
+
+    shutil.rmtree("lab")
+    subprocess.run(["bash", "-ec", "\n".join(commands("reference/deploy.md", "A lost directory"))], check=True)
+    interrupt_each_step("quorate add-host lab lab-4 --yes")
+    members = query("members")
+    assert [member["node"] for member in members["members"]] == [2, 3, 4, 5] and not members["faults"], members
 
 
 if __name__ == "__main__":

@@ -49,6 +49,8 @@ mod disks_agree;
 #[cfg(full_campaign)]
 mod extensions;
 #[cfg(full_campaign)]
+mod first_commands;
+#[cfg(full_campaign)]
 mod full_disk;
 #[cfg(full_campaign)]
 mod inputs;

@@ -10,7 +10,7 @@ use tests::{Finished, Workdir, await_ready, eventually, free_address, run, send_
 const OPTIONS: [&str; 5] = ["--connection", "--config", "--url", "--token-file", "--ca-file"];
 
 /// The commands that do not administer a running cluster.
-const LOCAL: &str = "dev prepare install serve config check join passwd certs import-mosquitto \
+const LOCAL: &str = "deploy upgrade reboot add-host replace-host dev prepare install serve config check join passwd certs import-mosquitto \
                      import-acl export bench completions man";
 
 fn run_with_variable(dir: &Workdir, file: &str, line: &str) -> Finished {
@@ -30,7 +30,7 @@ fn subcommands(help: &str, is_root: bool) -> Vec<&str> {
 fn every_command_is_in_a_group_and_takes_the_connection_options() {
     let dir = Workdir::new();
     let root = dir.succeed("--help");
-    assert!(root.contains("\nSet up and run nodes:\n  dev ") && !root.contains("Commands:"), "{root}");
+    assert!(root.contains("\nRun nodes by hand:\n  dev ") && !root.contains("Commands:"), "{root}");
     assert!(root.lines().all(|line| line.len() <= 100), "{root}");
     let mut pending: Vec<String> = subcommands(&root, true).into_iter().map(str::to_owned).collect();
     let mut visited = 0;

@@ -3,7 +3,7 @@
 use super::{await_copies, exported, numbers, publish, start};
 use std::fs;
 use std::path::PathBuf;
-use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, v5};
+use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, return_code, v5};
 
 fn file_of(nodes: &Cluster, node: u8) -> PathBuf {
     let id = &nodes.json(&format!("archive --config {node}.toml"))["policy"]["id"];
@@ -91,9 +91,26 @@ fn a_deletion_reaches_a_stopped_copy_and_removing_a_filter_deletes_nothing() {
     await_copies(&nodes, 1, 3, 60);
     assert_eq!(exported(&nodes, 3), Vec::from_iter((0..70).filter(|number| number % 7 != 0)));
 
-    nodes.run("archive --config 1.toml add lab/# --keep 1s").assert_error(2, "older than 1s");
+    nodes.run("archive --config 1.toml add lab/# --keep 1s").assert_error(2, "older than 1 s");
     nodes.succeed("archive --config 1.toml add lab/# --keep 1s --yes");
     await_copies(&nodes, 1, 3, 0);
+}
+
+#[test]
+fn the_full_queue_of_an_absent_copy_refuses_no_publisher() {
+    let limits =
+        "limits.queue_messages_max = 2000\nbacklog = { bounded_by_disk = false, when_full = 'refuse' }";
+    let mut nodes = start(3, limits);
+    await_copies(&nodes, 1, 3, 0);
+    nodes.stop(3);
+    for round in 0..20 {
+        publish(&nodes, 1, round * 1_000..(round + 1) * 1_000, 1);
+        // This lets the running copies empty their queues.
+        nodes.succeed("archive --config 1.toml");
+    }
+    nodes.start_nodes(&[3]);
+    await_copies(&nodes, 1, 3, 20_000);
+    assert_eq!(return_code(nodes.address(1), v5("$archive/3")), Some(0x85));
 }
 
 #[test]

@@ -479,7 +479,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
                 }
                 // The request may have ended meanwhile.
                 Waiter::Reader(sender) => {
-                    _ = sender.send(is_current && matches!(answer, Decision::Allowed(_)))
+                    _ = sender.send(is_current && matches!(answer, Decision::Allowed(_)));
                 }
             }
         }

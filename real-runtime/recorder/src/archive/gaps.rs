@@ -50,9 +50,12 @@ pub(super) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap]) -> Vec<Archiv
     let common = |own: &ArchiveGap, other: &ArchiveGap| {
         let (from_ms, to_ms) = (own.from_ms.max(other.from_ms), own.to_ms.min(other.to_ms));
         // A copy that was absent knows nothing about the cause.
-        let was_absent =
-            matches!(own.reason, GapReason::NoCopy | GapReason::Starting | GapReason::NotSubscribed);
-        let reason = if was_absent && other.is_final { other.reason } else { own.reason };
+        let was_absent = matches!(own.reason, GapReason::NoCopy | GapReason::NotSubscribed);
+        let reason = match (own.reason, other.reason) {
+            (GapReason::Starting, _) | (_, GapReason::Starting) => GapReason::Starting,
+            _ if was_absent && other.is_final => other.reason,
+            _ => own.reason,
+        };
         (from_ms <= to_ms).then_some(ArchiveGap {
             from_ms,
             to_ms,

@@ -111,7 +111,7 @@ fn copy_rows(old: &View, store: &mut Store) -> Result<bool, ArchiveError> {
                 (Ok(()), _) if bytes >= RowPage::BYTES => {}
                 (Ok(()), _) | (Err(_), None) => break,
                 (Err(_), Some(later_ms)) => {
-                    (after, skip_ms) = ((later_ms, i64::MIN), skip_ms.saturating_mul(2))
+                    (after, skip_ms) = ((later_ms, i64::MIN), skip_ms.saturating_mul(2));
                 }
             }
         }

@@ -278,7 +278,7 @@ impl Store {
                 match store.topic_id(row)? {
                     None => result.excluded += 1,
                     Some(topic) if are_foreign && row.id < 0 && store.has_recorded(topic, row)? => {
-                        result.known += 1
+                        result.known += 1;
                     }
                     Some(topic) if store.insert_row(topic, row)? => result.added += 1,
                     Some(_) => result.known += 1,

@@ -84,7 +84,7 @@ pub(super) fn network(
             let problem = format!("this computer cannot reach {closed}");
             match host.has_jump_host {
                 true => {
-                    warn(&format!("{problem}, so use the dashboard and the sensors from the hosts' network"))
+                    warn(&format!("{problem}, so use the dashboard and the sensors from the hosts' network"));
                 }
                 false => return Err(host.failure(&format!("{problem}; open that port in the firewall"))),
             }

@@ -37,6 +37,8 @@ pub(super) struct Facts {
     pub(super) config_path: String,
     pub(super) has_service: bool,
     is_rebooting: bool,
+    /// Whether an earlier attempt may have made the host a member, but has not installed its node.
+    pub(super) is_joining: bool,
     /// The checksums of the installed program and of the running one.
     pub(super) installed: Option<String>,
     pub(super) running: Option<String>,
@@ -63,6 +65,7 @@ impl RemoteHost {
     /// Connects to a host that is rebooting, once it has started again.
     pub(super) fn await_reboot(target: &Target, sudo: &mut SudoPassword) -> Result<Self, Failure> {
         let began = Instant::now();
+        print_line(&format!("waiting until {} has started again", target.destination))?;
         loop {
             let cause = match Self::connect(target, sudo) {
                 Ok(host) if !host.facts.is_rebooting => return Ok(host),

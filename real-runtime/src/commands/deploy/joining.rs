@@ -67,6 +67,9 @@ pub(in crate::commands) fn add(AddOptions { existing, host, binaries }: &AddOpti
             ));
         }
         (true, Some(_)) => {}
+        (false, Some(node)) if !host.facts.is_joining => {
+            return Err(host.failure(&format!("it has lost node {node}; use `quorate replace-host` instead")));
+        }
         (false, _) => {
             let version = check_new(&mut cluster, &mut host, &mut programs)?;
             existing.confirmation.ask(&format!(
@@ -128,8 +131,7 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
         };
         let action = format!("replace node {node} for good, by a new node with {version} on {}", host.name());
         existing.confirmation.ask(&action)?;
-        cluster.lab.hosts.replacing =
-            Some(Replacement { name: name.clone(), node, address: address.to_string() });
+        cluster.lab.hosts.replacing = Some(Replacement { name, node, address: address.to_string() });
         cluster.lab.save()?;
         let node = node.to_string();
         if is_in_place {
@@ -152,6 +154,7 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
         warn(&format!("the sensors still know the address {address}; replace it with {}", host.address));
     }
     cluster.lab.hosts.replacing = None;
+    cluster.lab.hosts.rebooting.take_if(|rebooting| *rebooting == address.to_string());
     cluster.lab.save()?;
     print_line(&format!("the node on {} has replaced node {node}", host.name()))
 }

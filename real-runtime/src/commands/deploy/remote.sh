@@ -54,6 +54,7 @@ facts() {
     echo "config_path = '$config'"
     [ -z "$argv" ] || echo "has_service = true"
     [ ! -e /run/quorate-rebooting ] || echo "is_rebooting = true"
+    [ ! -e "$state-joining" ] || echo "is_joining = true"
     [ ! -f "$program" ] || echo "installed = '$(checksum "$program")'"
     [ ! -f "$program" ] || echo "version = '$("$program" --version)'"
     pid=$(unit MainPID)
@@ -92,7 +93,7 @@ listen() {
     SYSTEMD_LOG_TARGET=console timeout 120 systemd-socket-activate --accept "$@" true </dev/null >>"$work/ports" 2>&1 9>&- &
     echo $! >"$work/listener"
     until [ "$(grep -c '^Listening on' "$work/ports")" = "$count" ]; do
-        if grep -v '^Listening on' "$work/ports" >&2; then return 1; fi
+        if grep -m 1 -v '^Listening on' "$work/ports" >&2; then return 1; fi
         sleep 0.05
     done
 }
@@ -173,7 +174,7 @@ enable_node() {
 # Joins with the token on standard input, and starts the node. The folder outlives a failure only if the cluster may
 # already know the new node's ID.
 join() {
-    folder=/var/lib/quorate-joining
+    folder=$state-joining
     activate_staged
     if [ ! -e "$folder/quorate.toml" ] && ! "$program" join --no-serve --folder "$folder" "$@" -; then
         [ -e "$folder/quorate.toml.asked" ] || rm -rf "$folder"

@@ -66,6 +66,8 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     check_startup(&config)?;
 
     client.avoid(old);
+    // The other members in the file may all have been replaced on their hosts.
+    client.accept_successors();
     let tasks = LocalSet::new();
     let directory = tasks.block_on(runtime, client.directory())?;
     let mut addresses = member_addresses(&directory, &client.configured(&directory));

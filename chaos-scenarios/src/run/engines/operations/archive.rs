@@ -132,7 +132,7 @@ impl Workload {
             match reading.filter(|(meter, number)| *number < self.sent.borrow()[*meter]) {
                 Some((meter, number)) if received[meter].receive(number) != Arrival::Duplicate => {}
                 Some((meter, number)) => {
-                    faults.push(format!("repeats reading {number} of {}", TOPICS[meter]))
+                    faults.push(format!("repeats reading {number} of {}", TOPICS[meter]));
                 }
                 None => faults.push(format!("has the unknown row {row}")),
             }

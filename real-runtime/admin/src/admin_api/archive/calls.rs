@@ -184,7 +184,10 @@ pub(in crate::admin_api) struct AwaitPurge;
 
 impl AwaitPurge {
     async fn run(self, server: &Server) -> Result<bool, String> {
-        await_purge(server, PURGE_TIMEOUT).await
+        // The copy must also have refused the deleted readings in its queue, before a deletion is withdrawn.
+        let has_drained =
+            server.holder_policy().is_none() || barrier::pass(server, BARRIER_TIMEOUT / 2).await.is_ok();
+        Ok(await_purge(server, PURGE_TIMEOUT - BARRIER_TIMEOUT / 2).await? && has_drained)
     }
 }
 

@@ -91,7 +91,7 @@ async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), Ad
         update(server, &|it| {
             it.iter_mut()
                 .filter(|it| it.holders == *planned_from)
-                .for_each(|it| it.holders.clone_from(&holders))
+                .for_each(|it| it.holders.clone_from(&holders));
         })
         .await?;
     }
@@ -106,7 +106,7 @@ async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), Ad
         let (now_ms, step_ms) = (now_ms(), 2 * elapsed.as_millis() as i64);
         *advanced_at = Instant::now();
         update(server, &|it| {
-            it.iter_mut().for_each(|it| it.retention_ms = now_ms.min(it.retention_ms + step_ms))
+            it.iter_mut().for_each(|it| it.retention_ms = now_ms.min(it.retention_ms + step_ms));
         })
         .await?;
     }

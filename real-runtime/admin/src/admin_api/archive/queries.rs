@@ -213,10 +213,12 @@ pub(super) struct Queries {
     slots: Arc<Semaphore>,
     started: RefCell<u64>,
     /// The queries that other members forward, by the member's ID for them.
-    forwarded: RefCell<BTreeMap<u64, (Instant, Rc<Mutex<Forwarded>>)>>,
+    forwarded: RefCell<BTreeMap<u64, (Instant, SharedForwarded)>>,
     /// The queries that this node has forwarded and no longer reads.
     abandoned: RefCell<Vec<(NodeId, u64)>>,
 }
+
+type SharedForwarded = Rc<Mutex<Forwarded>>;
 
 struct Forwarded {
     chunks: mpsc::Receiver<Chunk>,

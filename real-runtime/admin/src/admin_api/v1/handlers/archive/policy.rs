@@ -149,9 +149,7 @@ pub(in crate::admin_api::v1) async fn delete(
     {
         match response {
             Ok(true) => {}
-            Ok(false) => changed
-                .warnings
-                .push(format!("node {node} is still deleting, and answers no query meanwhile")),
+            Ok(false) => changed.warnings.push(format!("node {node} has not finished the deletion yet")),
             Err(error) => changed.warnings.push(format!("node {node} deletes the readings later: {error}")),
         }
     }
