@@ -221,7 +221,7 @@ pub fn is_node(client_id: &str) -> bool {
 
 /// Whether a session belongs to a peer node or to the archive. Lists and backups omit such sessions.
 pub(crate) fn is_internal(client_id: &str) -> bool {
-    is_node(client_id) || recording::is_archive(client_id)
+    is_node(client_id) || crate::base::ids::is_archive(client_id)
 }
 
 /// Whether `subscriber` is a peer node to which the routing strategy does not forward the stored retained

@@ -124,6 +124,14 @@ impl fmt::Display for PacketId {
     }
 }
 
+/// The prefix of the client identifiers of the archive's sessions. Clients may not use it.
+pub(crate) const ARCHIVE_ID_PREFIX: &str = "$archive/";
+
+/// Whether a session feeds a copy of the archive. See `docs/internals/archive.md`.
+pub(crate) fn is_archive(client_id: &str) -> bool {
+    client_id.starts_with(ARCHIVE_ID_PREFIX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{Incarnation, ShardId};

@@ -2,10 +2,9 @@
 
 use super::Node;
 use crate::api::Broker;
-use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
+use crate::base::ids::{ARCHIVE_ID_PREFIX, ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::Instant;
 use crate::gateway::archive::ArchiveDelivery;
-use crate::message::recording::ARCHIVE_ID_PREFIX;
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 

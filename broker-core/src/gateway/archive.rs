@@ -4,7 +4,6 @@
 //! because a PUBLISH has no place for their offsets.
 
 use super::Gateway;
-use super::client::Client;
 use crate::base::ids::{ConnId, Offset, PacketId, Position, ShardId};
 use crate::message::Message;
 
@@ -37,16 +36,14 @@ impl ArchiveOutbox {
     pub(super) fn has_space(&self) -> bool {
         self.unacknowledged_bytes < UNACKNOWLEDGED_BYTES_MAX
     }
-}
 
-impl Client<'_> {
     /// Hands a message to the driver, without the properties that no subscriber gets.
-    pub(super) fn deliver_to_archive(&mut self, mut delivery: ArchiveDelivery) {
+    pub(super) fn push(&mut self, mut delivery: ArchiveDelivery) {
         if let Some(message) = delivery.message.without_reserved(true, false) {
             delivery.message = message;
         }
-        self.shared.archive.unacknowledged_bytes += delivery.message.size();
-        self.shared.archive.deliveries.push(delivery);
+        self.unacknowledged_bytes += delivery.message.size();
+        self.deliveries.push(delivery);
     }
 }
 

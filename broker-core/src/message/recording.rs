@@ -18,14 +18,6 @@ pub const GAP_TOPIC: &str = "$SYS/recording/gap";
 /// The topic of the marker that a barrier appends to the queue of an archive's session.
 pub const BARRIER_TOPIC: &str = "$SYS/recording/barrier";
 
-/// The prefix of the client identifiers of the archive's sessions. Clients may not use it.
-pub(crate) const ARCHIVE_ID_PREFIX: &str = "$archive/";
-
-/// Whether a session feeds a copy of the archive. See `docs/internals/archive.md`.
-pub(crate) fn is_archive(client_id: &str) -> bool {
-    client_id.starts_with(ARCHIVE_ID_PREFIX)
-}
-
 /// The message on [`BARRIER_TOPIC`], whose payload is `token` in little-endian order.
 pub(crate) fn barrier_marker(token: u64) -> Message {
     let payload = token.to_le_bytes().to_vec().into();

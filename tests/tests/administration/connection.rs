@@ -11,7 +11,7 @@ const OPTIONS: [&str; 5] = ["--connection", "--config", "--url", "--token-file",
 
 /// The commands that do not administer a running cluster.
 const LOCAL: &str = "deploy upgrade reboot add-host replace-host dev prepare install serve config check join passwd certs import-mosquitto \
-                     import-acl export bench completions man";
+                     import-acl bench completions man";
 
 fn run_with_variable(dir: &Workdir, file: &str, line: &str) -> Finished {
     run(dir.command(line).env("QUORATE_CONNECTION", file))

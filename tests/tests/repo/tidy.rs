@@ -34,7 +34,10 @@ const CRATES: &[(&str, &[&str])] = &[
             "sans-io-sim",
         ],
     ),
-    ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-madsim", "quorate-node"]),
+    (
+        "real-runtime/admin",
+        &["broker-core", "quorate-common", "quorate-madsim", "quorate-node", "quorate-recorder"],
+    ),
     (
         "real-runtime/server",
         &["broker-core", "quorate-admin", "quorate-common", "quorate-madsim", "quorate-node"],

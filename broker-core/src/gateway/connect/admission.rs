@@ -3,6 +3,7 @@
 
 use super::refusal::ConnRefusal;
 use crate::auth::{ClientIds, Permissions, ResolvedId, escaped, is_bridge_state_of, login_name};
+use crate::base::ids::is_archive;
 use crate::base::limits::Limits;
 use crate::base::rng::Rng;
 use crate::base::text;
@@ -10,7 +11,6 @@ use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectW
 use crate::codec::{Dialect, ReasonCode};
 use crate::gateway::connection::{Attaching, Conn, ConnState};
 use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
-use crate::message::recording::is_archive;
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
 use crate::shard::entry::Will;
 use crate::shard::session::NEVER_S;

@@ -280,7 +280,7 @@ impl Client<'_> {
                     let (id, offset) = (cursor.window.next_id(), queued.offset);
                     cursor.window.send_publish(QoS::AtLeastOnce);
                     let message = Message::clone(message);
-                    self.deliver_to_archive(ArchiveDelivery { id, shard, position, offset, message });
+                    self.shared.archive.push(ArchiveDelivery { id, shard, position, offset, message });
                 }
                 Pending::Message { queued, message, maybe_sent } if queued.qos == QoS::AtMostOnce => {
                     let corrected = queue.corrected(queued, message);

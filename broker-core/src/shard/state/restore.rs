@@ -4,10 +4,9 @@
 
 use super::ShardState;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{COUNTER_MAX, Epoch, Incarnation, Position};
+use crate::base::ids::{COUNTER_MAX, Epoch, Incarnation, Position, is_archive};
 use crate::base::time::Duration;
 use crate::codec::packet::QoS;
-use crate::message::recording::is_archive;
 use crate::message::{Message, is_node};
 use crate::shard::admin::record::{Delivery, SessionBackup, WillBackup};
 use crate::shard::admin::restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};

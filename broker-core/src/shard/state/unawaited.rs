@@ -5,8 +5,8 @@
 
 use super::ShardState;
 use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::is_archive;
 use crate::codec::QoS;
-use crate::message::recording::is_archive;
 use crate::shard::entry::{Attachment, Detach, Op};
 use crate::shard::peer::PeerOp;
 use crate::topic::TopicName;

@@ -1,9 +1,9 @@
 //! Views of the shard state for the admin API and monitoring.
 
 use super::ShardState;
+use crate::base::ids::is_archive;
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
-use crate::message::recording::is_archive;
 use crate::message::{Message, is_internal};
 use crate::shard::Owner;
 use crate::shard::participant::overflow;

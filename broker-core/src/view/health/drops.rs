@@ -3,8 +3,8 @@
 //! A message is not counted if the drop was asked for: its publisher has set an expiry, the access rules
 //! withhold it from a subscriber, or it was never acknowledged.
 
+use crate::base::ids::is_archive;
 use crate::event::{DropReason, Event};
-use crate::message::recording::is_archive;
 use crate::topic::name::DEAD_LETTER_LEVEL;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};

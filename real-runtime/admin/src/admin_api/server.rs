@@ -4,7 +4,8 @@ use super::access::password_tags::PasswordTagSync;
 use super::access_control::{Peer, SharedGuard};
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
-use super::archive::Archive;
+use super::archive_state::Archive;
+use super::archive_state::copy::ArchiveFile;
 use super::cluster::Cluster;
 use super::response::Body;
 use super::socket::{self, SocketFile};
@@ -61,7 +62,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     secret: Secret,
     guard: SharedGuard,
     listeners: Vec<L>,
-) -> (Option<SocketFile>, Rc<PasswordTagSync>, Rc<ActivityFile>, super::ArchiveFile) {
+) -> (Option<SocketFile>, Rc<PasswordTagSync>, Rc<ActivityFile>, ArchiveFile) {
     let activity_file = ActivityFile::start(node, &config.data);
     node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret.clone());

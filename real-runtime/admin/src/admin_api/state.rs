@@ -3,7 +3,7 @@
 use super::access_control::SharedGuard;
 use super::activity::anti_entropy::AntiEntropy;
 use super::activity::file::ActivityFile;
-use super::archive::Archive;
+use super::archive_state::Archive;
 use super::cluster::Cluster;
 use quorate_common::admin_types::v1::devices::DeviceSummary;
 use quorate_common::config::{Config, Listeners};

@@ -22,6 +22,7 @@ use quorate_common::config::replica_count;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
+use quorate_common::text_file;
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ const AFTER_HELP: &str = "\
     The hosts need Linux with systemd, and SSH as root or as a user with sudo. After an interruption, repeat the \
     command.\n\n\
     Examples:\n  quorate deploy lab lab-1 lab-2 lab-3\n  quorate deploy lab pi@192.168.1.5 --keep 2y";
+const FILE_BYTES_MAX: u64 = 64 << 20;
 const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Install and start a secured cluster on hosts that you can reach with ssh
@@ -256,7 +258,7 @@ fn install(host: &mut RemoteHost, directory: &Path) -> Result<(), Failure> {
         let path = entry.map_err(unreadable)?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if path.is_file() && name != "ca.key" {
-            host.put("node", &name, &fs::read(&path).map_err(unreadable)?)?;
+            host.put("node", &name, &text_file::read_bytes(&path, FILE_BYTES_MAX).map_err(unreadable)?)?;
         }
     }
     host.send_units()?;

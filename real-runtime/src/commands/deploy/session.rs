@@ -113,7 +113,7 @@ impl Session {
             Session { destination: destination.to_owned(), server_address: None, ssh, output, ssh_errors };
         let refused = |why: &str| SessionError::Other(Failure::run(format!("{destination}: {}", plain(why))));
         let (mut has_logged_in, mut has_sent_password, mut messages) = (false, false, Vec::new());
-        while let Some(line) = session.read_line() {
+        while let Some(line) = session.next_line() {
             match line.split_once(' ').unwrap_or((&line, "")) {
                 _ if line.ends_with(SUDO_PROMPT) => {
                     let password = sudo.get(destination, has_sent_password).map_err(SessionError::Other)?;
@@ -152,7 +152,7 @@ impl Session {
         }
         let words = Vec::from_iter(step.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))));
         self.send(&[format!("{} {}\n", input.len(), words.join(" ")).as_bytes(), input])?;
-        while let Some(line) = self.read_line() {
+        while let Some(line) = self.next_line() {
             let decode =
                 |text| String::from_utf8_lossy(&STANDARD.decode(text).unwrap_or_default()).into_owned();
             if let ["quorate-result", status, output, errors] = line.split(' ').collect::<Vec<_>>()[..] {
@@ -186,7 +186,7 @@ impl Session {
     }
 
     /// The next line, or the prompt of `sudo`, which has no line end.
-    fn read_line(&mut self) -> Option<String> {
+    fn next_line(&mut self) -> Option<String> {
         let mut line = Vec::new();
         for byte in self.output.by_ref().bytes().take(LINE_BYTES_MAX) {
             let byte = byte.ok()?;
@@ -200,8 +200,11 @@ impl Session {
 
     fn lost(&mut self, remedy: &str) -> SessionError {
         self.close();
-        let text =
-            self.ssh_errors.rewind().and_then(|()| io::read_to_string(&self.ssh_errors)).unwrap_or_default();
+        let text = self
+            .ssh_errors
+            .rewind()
+            .and_then(|()| io::read_to_string((&self.ssh_errors).take(1 << 20)))
+            .unwrap_or_default();
         let lines = Vec::from_iter(text.lines().filter(|line| !line.trim().is_empty()));
         let cause = one_line(&lines[lines.len().saturating_sub(2)..].join("\n"));
         let cause = if cause.is_empty() { "the connection has ended" } else { cause.trim_end_matches('.') };

@@ -1,14 +1,12 @@
 //! Barriers, after which a copy has every reading that was acknowledged before, or a gap in its place.
 
 use super::{TICK, now_ms};
+use crate::admin_api::archive_state::barriers::{Barriers, Feed};
 use crate::admin_api::state::Server;
-use broker_core::ids::{Incarnation, ShardId};
+use broker_core::ids::ShardId;
 use broker_core::internal::admin::{Command, Outcome};
 use futures_util::future::join_all;
-use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy};
 use quorate_node::node::Node;
-use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -17,67 +15,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before a failed barrier is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// A connection whose subscriptions are stored.
-#[derive(Debug)]
-pub(super) struct Feed {
-    pub(super) session: Incarnation,
-    pub(super) filters: Vec<ArchiveFilter>,
-    /// The shards in which the filters can match.
-    pub(super) shards: Vec<ShardId>,
-}
-
-impl Feed {
-    /// Whether subscriptions to `filters` are exactly those of `policy`.
-    pub(super) fn has_filters(filters: &[ArchiveFilter], policy: &ArchivePolicy) -> bool {
-        let keys = |filters: &[ArchiveFilter]| {
-            Vec::from_iter(filters.iter().map(|it| (it.filter.clone(), it.added_ms)))
-        };
-        keys(filters) == keys(&policy.filters)
-    }
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Barriers {
-    feed: RefCell<Option<Rc<Feed>>>,
-    /// The shards whose markers each barrier in progress lacks.
-    pending: RefCell<BTreeMap<u64, BTreeSet<ShardId>>>,
-    /// The start of the last barrier that the current feed has passed.
-    passed_at: Cell<Option<Instant>>,
-    /// The system time of the same, until it is stored.
-    synced_ms: Cell<Option<i64>>,
-}
-
-impl Barriers {
-    pub(super) fn set_feed(&self, feed: Option<Feed>) {
-        self.feed.replace(feed.map(Rc::new));
-        self.passed_at.set(None);
-        self.synced_ms.set(None);
-    }
-
-    pub(super) fn has_feed(&self) -> bool {
-        self.feed.borrow().is_some()
-    }
-
-    /// The age of the last barrier of the current feed.
-    pub(super) fn lag(&self) -> Option<Duration> {
-        self.passed_at.get().map(|at| at.elapsed())
-    }
-
-    pub(super) fn take_synced_ms(&self) -> Option<i64> {
-        self.synced_ms.take()
-    }
-
-    pub(super) fn on_stored(&self, markers: &[(u64, ShardId)]) {
-        for (token, shard) in markers {
-            self.pending.borrow_mut().entry(*token).and_modify(|shards| _ = shards.remove(shard));
-        }
-    }
-
-    fn is_current(&self, feed: &Rc<Feed>) -> bool {
-        self.feed.borrow().as_ref().is_some_and(|current| Rc::ptr_eq(current, feed))
-    }
-}
 
 /// Forgets a barrier when its future completes or is dropped.
 struct PendingGuard<'b>(&'b Barriers, u64);

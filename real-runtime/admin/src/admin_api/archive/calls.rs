@@ -1,6 +1,7 @@
 //! The requests that members send each other about their copies.
 
 use super::barrier;
+use super::maintenance::await_purge;
 use super::queries::{CancelQuery, ReadQuery, StartQuery};
 use super::routing::Prepare;
 use crate::admin_api::state::Server;
@@ -12,7 +13,7 @@ use quorate_recorder::archive::{ArchiveError, Digest, Inventory, RowPage, RowRan
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
@@ -189,14 +190,4 @@ impl AwaitPurge {
             server.holder_policy().is_none() || barrier::pass(server, BARRIER_TIMEOUT / 2).await.is_ok();
         Ok(await_purge(server, PURGE_TIMEOUT - BARRIER_TIMEOUT / 2).await? && has_drained)
     }
-}
-
-/// Returns whether the file has been purged within `limit`.
-pub(super) async fn await_purge(server: &Server, limit: Duration) -> Result<bool, String> {
-    // Any job applies the current policy.
-    if let Err(error) = server.write_archive(|_| Ok(())).await {
-        return if server.archive.copy.state().error.is_some() { Err(error) } else { Ok(true) };
-    }
-    let is_purged = || (!server.archive.copy.state().summary.is_purging).then_some(());
-    Ok(server.archive.wait_for(Instant::now() + limit, is_purged).await.is_some())
 }

@@ -1,113 +1,18 @@
 //! Runs the work on this node's file outside the event loop, and reopens the file after a failure.
 
 use super::now_ms;
-use super::queries::remove_downloads;
+use crate::admin_api::archive_state::copy::{CopyState, Location};
 use crate::admin_api::state::Server;
 use quorate_common::admin_types::v1::archive::ArchivePolicy;
-use quorate_common::config::Config;
-use quorate_node::os::host_stats::HostStats;
 use quorate_node::simulation;
 use quorate_node::storage::file_disk::sync_ancestors;
 use quorate_node::util::tasks::{spawn_background, spawn_blocking};
-use quorate_recorder::archive::{self, ArchiveError, Durability, Store, Summary, View};
-use std::cell::{Cell, Ref, RefCell};
+use quorate_recorder::archive::{self, ArchiveError, Durability, Store, View};
 use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use tokio::sync::{Mutex, oneshot};
-
-/// The space that the archive leaves free on the disk of the log. A small disk keeps a quarter of its size.
-const SHARED_RESERVE_BYTES: u64 = 1 << 30;
-/// The same on a disk of its own, for SQLite's log and for deletions.
-const OWN_RESERVE_BYTES: u64 = 64 << 20;
-
-/// The place of the file, and the rules for its size.
-#[derive(Clone, Debug)]
-pub(super) struct Location {
-    pub(super) directory: PathBuf,
-    data: PathBuf,
-    /// 0 for the default.
-    size_max_bytes: u64,
-}
-
-impl Location {
-    pub(super) fn path(&self, policy: &ArchivePolicy) -> PathBuf {
-        self.directory.join(archive::file_name(&policy.id))
-    }
-
-    /// The budget of a file that now has `bytes`.
-    fn budget(&self, bytes: u64) -> u64 {
-        let device = |path: &Path| path.metadata().map(|directory| directory.dev()).ok();
-        let [own, log] = [&self.directory, &self.data].map(|path| HostStats::sample_disk(path));
-        // The subvolumes of one disk have different device numbers, but the same size.
-        let is_shared =
-            device(&self.directory) == device(&self.data) || own.disk_total_bytes == log.disk_total_bytes;
-        let available = own.disk_free_bytes.unwrap_or(0) + bytes;
-        let (share, reserve) =
-            if is_shared { (available / 2, SHARED_RESERVE_BYTES) } else { (available, OWN_RESERVE_BYTES) };
-        let limit = if self.size_max_bytes == 0 { share } else { self.size_max_bytes };
-        limit.min(available.saturating_sub(reserve.min(own.disk_total_bytes.unwrap_or(0) / 4)))
-    }
-
-    /// The size that one of `count` temporary files may have.
-    pub(super) fn temporary_bytes_max(&self, count: u16) -> u64 {
-        Location { size_max_bytes: u64::MAX, ..self.clone() }.budget(0) / u64::from(count)
-    }
-}
-
-/// The state after the last job.
-#[derive(Clone, Debug, Default)]
-pub(super) struct CopyState {
-    pub(super) summary: Summary,
-    pub(super) budget_bytes: u64,
-    /// Why the file cannot be used.
-    pub(super) error: Option<String>,
-}
-
-/// This node's file. Jobs run one at a time, in the order of their submission.
-pub(super) struct LocalCopy {
-    pub(super) location: Location,
-    store: Arc<Mutex<Option<Store>>>,
-    state: RefCell<CopyState>,
-    /// Whether a query has failed, so that the scrub should start now.
-    pub(super) is_suspect: Cell<bool>,
-}
-
-impl LocalCopy {
-    pub(super) fn new(config: &Config) -> Self {
-        let location = Location {
-            directory: config.data.join(&config.archive.directory),
-            data: config.data.clone(),
-            size_max_bytes: u64::from(config.archive.size_max_mib) << 20,
-        };
-        LocalCopy { location, store: Arc::default(), state: RefCell::default(), is_suspect: false.into() }
-    }
-
-    pub(super) fn file(&self) -> ArchiveFile {
-        ArchiveFile(self.store.clone())
-    }
-
-    pub(super) fn state(&self) -> Ref<'_, CopyState> {
-        self.state.borrow()
-    }
-}
-
-/// The handle with which a stopping node closes its copy.
-pub struct ArchiveFile(Arc<Mutex<Option<Store>>>);
-
-impl ArchiveFile {
-    /// Leaves a single file, and lets no later job open it again.
-    pub async fn close(self) {
-        let mut slot = self.0.lock_owned().await;
-        let Some(mut store) = slot.take() else { return };
-        if let Ok(Err(error)) = spawn_blocking(move || store.checkpoint()).await {
-            tracing::error!(name: "archive_failed", target: "storage", "cannot close the archive: {error}");
-        }
-        std::mem::forget(slot);
-    }
-}
+use std::path::Path;
+use tokio::sync::oneshot;
 
 impl Server {
     /// Runs `job` on the store, under the current policy. Only a holder creates the file.
@@ -225,7 +130,7 @@ fn open(
         Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error.into()),
         _ => {}
     }
-    remove_downloads(&location.directory)?;
+    location.remove_downloads()?;
     let store = archive::open_or_salvage(path, durability, &|bytes| location.budget(bytes), now_ms)?;
     if durability == Durability::Live {
         File::open(&location.directory)?.sync_all()?;

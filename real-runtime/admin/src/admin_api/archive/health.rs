@@ -2,7 +2,6 @@
 
 use super::{TICK, barrier, holders, now_ms};
 use crate::admin_api::state::Server;
-use broker_core::ids::NodeId;
 use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, CopyStatus, GapReason};
 use quorate_common::duration;
 use quorate_common::noun::counted;
@@ -20,16 +19,6 @@ const DAYS_LEFT_STAGES: [u64; 3] = [30, 7, 1];
 const ESTIMATE_READINGS_MIN: u64 = 1_000;
 const LISTED_GAPS_MAX: usize = 100;
 const DAY_MS: i64 = 24 * HOUR_MS;
-
-/// The latest results of the tasks.
-#[derive(Debug, Default)]
-pub(super) struct Observations {
-    pub(super) connection_error: Option<String>,
-    pub(super) barrier_error: Option<String>,
-    pub(super) repair_error: Option<String>,
-    /// The complete copies whose settled hours differ from this one's.
-    pub(super) differing: Vec<NodeId>,
-}
 
 /// Whether `gap` makes a copy incomplete.
 pub(super) fn is_unresolved(gap: &ArchiveGap) -> bool {

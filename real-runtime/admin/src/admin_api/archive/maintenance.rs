@@ -34,6 +34,16 @@ pub(super) async fn run(server: Rc<Server>) {
     }
 }
 
+/// Returns whether the file has been purged within `limit`.
+pub(super) async fn await_purge(server: &Server, limit: Duration) -> Result<bool, String> {
+    // Any job applies the current policy.
+    if let Err(error) = server.write_archive(|_| Ok(())).await {
+        return if server.archive.copy.state().error.is_some() { Err(error) } else { Ok(true) };
+    }
+    let is_purged = || (!server.archive.copy.state().summary.is_purging).then_some(());
+    Ok(server.archive.wait_for(Instant::now() + limit, is_purged).await.is_some())
+}
+
 /// Deletes a salvaged file once other copies have replaced all that it has lost.
 async fn remove_damaged_file(server: &Server) {
     let Some(policy) = server.holder_policy().filter(|_| server.archive_problem().is_none()) else { return };

@@ -19,71 +19,24 @@ mod recording;
 mod repair;
 pub(super) mod routing;
 
-pub use copy::ArchiveFile;
-
+use super::archive_state::TICK;
+use super::archive_state::copy::ArchiveFile;
 use super::state::Server;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
-use futures_util::future::select;
 use quorate_common::admin_types::v1::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use quorate_node::access::archive;
 use quorate_node::production::ProductionNode;
 use quorate_node::simulation;
 use quorate_node::util::clock;
-use std::cell::RefCell;
-use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-/// The interval at which the tasks look for work that no event announces.
-const TICK: Duration = Duration::from_secs(1);
 /// The longest wait of a start for `archive.initial_filters`.
 const INITIAL_FILTERS_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The state of the archive's tasks at one node.
-pub(super) struct Archive {
-    /// The policy, and the revision of the settings that it was read from.
-    policy: RefCell<(Option<u64>, Option<Rc<ArchivePolicy>>)>,
-    copy: copy::LocalCopy,
-    barriers: barrier::Barriers,
-    queries: queries::Queries,
-    observations: RefCell<health::Observations>,
-    /// Notified when the policy, the connection or the gaps have changed, or a barrier has advanced.
-    changed: Notify,
-}
-
-impl Archive {
-    pub(super) fn new(config: &Config) -> Self {
-        Archive {
-            policy: RefCell::default(),
-            copy: copy::LocalCopy::new(config),
-            barriers: barrier::Barriers::default(),
-            queries: queries::Queries::new(config.archive.queries_max),
-            observations: RefCell::default(),
-            changed: Notify::new(),
-        }
-    }
-
-    /// Waits for a change, but at most for `limit`.
-    async fn wait(&self, limit: Duration) {
-        select(pin!(self.changed.notified()), pin!(sleep(limit))).await;
-    }
-
-    /// Waits until `find` has a result, but not beyond `deadline`.
-    async fn wait_for<T>(&self, deadline: Instant, mut find: impl FnMut() -> Option<T>) -> Option<T> {
-        loop {
-            let (found, now) = (find(), Instant::now());
-            if found.is_some() || now >= deadline {
-                return found;
-            }
-            self.wait(TICK.min(deadline - now)).await;
-        }
-    }
-}
 
 impl Server {
     /// The policy, if the cluster has an archive and can keep one.

@@ -1,6 +1,7 @@
 //! Runs queries on threads of low priority, and streams their output to this node or to another member.
 
-use super::copy::Location;
+use crate::admin_api::archive_state::copy::Location;
+use crate::admin_api::archive_state::queries::{Chunk, Forwarded};
 use crate::admin_api::state::Server;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,16 +17,13 @@ use quorate_node::util::tasks::spawn_background;
 use quorate_recorder::archive::{ArchiveError, RowRange, View};
 use quorate_recorder::export::{self, Request};
 use serde::{Deserialize, Serialize};
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::sync::{Mutex, Semaphore, mpsc};
+use tokio::sync::{Mutex, mpsc};
 use tokio::task::spawn_local;
 use tokio::time::{Instant, timeout};
 
@@ -37,11 +35,6 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a member's request waits for the next chunk, before the response tells it to ask again.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
-/// A query ends if the member that forwards it does not read for this long.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
-/// The prefix of the temporary files for SQLite copies.
-const DOWNLOAD_PREFIX: &str = "download-";
-
 /// A query with the rights of its user.
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::admin_api) struct Query {
@@ -66,14 +59,6 @@ pub(in crate::admin_api) enum QueryFailure {
     /// Too many queries are running.
     Busy(String),
     Unavailable(String),
-}
-
-/// The next part of a query's output. `End` has the warnings.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::admin_api) enum Chunk<T = Bytes> {
-    Data(T),
-    End(Vec<String>),
-    Failed(String),
 }
 
 /// A chunk in Base64, or none yet.
@@ -208,40 +193,6 @@ impl Write for Output {
     }
 }
 
-/// The queries of this node's copy.
-pub(super) struct Queries {
-    slots: Arc<Semaphore>,
-    started: RefCell<u64>,
-    /// The queries that other members forward, by the member's ID for them.
-    forwarded: RefCell<BTreeMap<u64, (Instant, SharedForwarded)>>,
-    /// The queries that this node has forwarded and no longer reads.
-    abandoned: RefCell<Vec<(NodeId, u64)>>,
-}
-
-type SharedForwarded = Rc<Mutex<Forwarded>>;
-
-struct Forwarded {
-    chunks: mpsc::Receiver<Chunk>,
-    /// The last chunk and its number, because a call can be repeated.
-    last: Option<(u64, Chunk)>,
-}
-
-impl Queries {
-    pub(super) fn new(queries_max: u16) -> Self {
-        Queries {
-            slots: Arc::new(Semaphore::new(queries_max.into())),
-            started: 0.into(),
-            forwarded: RefCell::default(),
-            abandoned: RefCell::default(),
-        }
-    }
-
-    /// Ends the forwarded queries that nobody reads.
-    pub(super) fn expire(&self) {
-        self.forwarded.borrow_mut().retain(|_, (read_at, _)| read_at.elapsed() < IDLE_TIMEOUT);
-    }
-}
-
 /// Starts `query` on this node's copy.
 async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, QueryFailure> {
     let (queries, location) = (&server.archive.queries, server.archive.copy.location.clone());
@@ -258,11 +209,7 @@ async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, Q
     };
     let number = queries.started.replace_with(|number| *number + 1);
     let path = location.path(&policy);
-    let scratch = Scratch {
-        path: location.directory.join(format!("{DOWNLOAD_PREFIX}{number}")),
-        location,
-        queries_max,
-    };
+    let scratch = Scratch { path: location.download_path(number), location, queries_max };
     // A simulation has one thread, which must not block.
     let (sender, chunks) = mpsc::channel(if simulation::is_active() { 1 << 20 } else { CHUNKS_MAX });
     let work = move || {
@@ -276,17 +223,6 @@ async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, Q
     spawned
         .map(|()| chunks)
         .map_err(|error| QueryFailure::Unavailable(format!("cannot start a thread: {error}")))
-}
-
-/// Deletes the temporary files of an earlier process.
-pub(super) fn remove_downloads(directory: &Path) -> io::Result<()> {
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        if entry.file_name().as_encoded_bytes().starts_with(DOWNLOAD_PREFIX.as_bytes()) {
-            fs::remove_file(entry.path())?;
-        }
-    }
-    Ok(())
 }
 
 async fn receive(server: &Server, chunks: &mut mpsc::Receiver<Chunk>) -> Chunk {

@@ -1,7 +1,7 @@
 //! Keeps a holder's session subscribed, and acknowledges each delivery after its commit.
 
-use super::barrier::Feed;
 use super::{TICK, now_ms};
+use crate::admin_api::archive_state::barriers::Feed;
 use crate::admin_api::state::Server;
 use broker_core::TopicFilter;
 use broker_core::codec::packet::{RetainHandling, SubscriptionOptions, Unsubscribe};

@@ -1,8 +1,8 @@
 //! Chooses the copy that answers a query, and finds out what its answer may lack.
 
 use super::barrier;
-use super::calls::await_purge;
 use super::health::is_unresolved;
+use super::maintenance::await_purge;
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::v1::archive::{ArchiveGap, GapReason};

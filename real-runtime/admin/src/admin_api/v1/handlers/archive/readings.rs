@@ -1,8 +1,9 @@
 //! The routes that read the archive, with the rights of the caller.
 
 use super::current_policy;
-use crate::admin_api::archive::queries::{Chunk, Query, QueryFailure, QueryKind, QueryStream};
+use crate::admin_api::archive::queries::{Query, QueryFailure, QueryKind, QueryStream};
 use crate::admin_api::archive::{now_ms, routing};
+use crate::admin_api::archive_state::queries::Chunk;
 use crate::admin_api::v1::body::{Download, Json};
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;

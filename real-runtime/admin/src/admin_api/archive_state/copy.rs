@@ -1,0 +1,122 @@
+//! The place, the budget and the state of this node's file.
+
+use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::config::Config;
+use quorate_node::os::host_stats::HostStats;
+use quorate_node::util::tasks::spawn_blocking;
+use quorate_recorder::archive::{self, Store, Summary};
+use std::cell::{Cell, Ref, RefCell};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+use tokio::sync::Mutex;
+
+/// The prefix of the temporary files for SQLite copies.
+const DOWNLOAD_PREFIX: &str = "download-";
+/// The space that the archive leaves free on the disk of the log. A small disk keeps a quarter of its size.
+const SHARED_RESERVE_BYTES: u64 = 1 << 30;
+/// The same on a disk of its own, for SQLite's log and for deletions.
+const OWN_RESERVE_BYTES: u64 = 64 << 20;
+
+/// The place of the file, and the rules for its size.
+#[derive(Clone, Debug)]
+pub(in crate::admin_api) struct Location {
+    pub(in crate::admin_api) directory: PathBuf,
+    data: PathBuf,
+    /// 0 for the default.
+    size_max_bytes: u64,
+}
+
+impl Location {
+    pub(in crate::admin_api) fn path(&self, policy: &ArchivePolicy) -> PathBuf {
+        self.directory.join(archive::file_name(&policy.id))
+    }
+
+    /// The temporary file for the SQLite copy of query `number`.
+    pub(in crate::admin_api) fn download_path(&self, number: u64) -> PathBuf {
+        self.directory.join(format!("{DOWNLOAD_PREFIX}{number}"))
+    }
+
+    /// Deletes the temporary files of an earlier process.
+    pub(in crate::admin_api) fn remove_downloads(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.directory)? {
+            let entry = entry?;
+            if entry.file_name().as_encoded_bytes().starts_with(DOWNLOAD_PREFIX.as_bytes()) {
+                fs::remove_file(entry.path())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The budget of a file that now has `bytes`.
+    pub(in crate::admin_api) fn budget(&self, bytes: u64) -> u64 {
+        let device = |path: &Path| path.metadata().map(|directory| directory.dev()).ok();
+        let [own, log] = [&self.directory, &self.data].map(|path| HostStats::sample_disk(path));
+        // The subvolumes of one disk have different device numbers, but the same size.
+        let is_shared =
+            device(&self.directory) == device(&self.data) || own.disk_total_bytes == log.disk_total_bytes;
+        let available = own.disk_free_bytes.unwrap_or(0) + bytes;
+        let (share, reserve) =
+            if is_shared { (available / 2, SHARED_RESERVE_BYTES) } else { (available, OWN_RESERVE_BYTES) };
+        let limit = if self.size_max_bytes == 0 { share } else { self.size_max_bytes };
+        limit.min(available.saturating_sub(reserve.min(own.disk_total_bytes.unwrap_or(0) / 4)))
+    }
+
+    /// The size that one of `count` temporary files may have.
+    pub(in crate::admin_api) fn temporary_bytes_max(&self, count: u16) -> u64 {
+        Location { size_max_bytes: u64::MAX, ..self.clone() }.budget(0) / u64::from(count)
+    }
+}
+
+/// The state after the last job.
+#[derive(Clone, Debug, Default)]
+pub(in crate::admin_api) struct CopyState {
+    pub(in crate::admin_api) summary: Summary,
+    pub(in crate::admin_api) budget_bytes: u64,
+    /// Why the file cannot be used.
+    pub(in crate::admin_api) error: Option<String>,
+}
+
+/// This node's file. Jobs run one at a time, in the order of their submission.
+pub(in crate::admin_api) struct LocalCopy {
+    pub(in crate::admin_api) location: Location,
+    pub(in crate::admin_api) store: Arc<Mutex<Option<Store>>>,
+    pub(in crate::admin_api) state: RefCell<CopyState>,
+    /// Whether a query has failed, so that the scrub should start now.
+    pub(in crate::admin_api) is_suspect: Cell<bool>,
+}
+
+impl LocalCopy {
+    pub(in crate::admin_api) fn new(config: &Config) -> Self {
+        let location = Location {
+            directory: config.data.join(&config.archive.directory),
+            data: config.data.clone(),
+            size_max_bytes: u64::from(config.archive.size_max_mib) << 20,
+        };
+        LocalCopy { location, store: Arc::default(), state: RefCell::default(), is_suspect: false.into() }
+    }
+
+    pub(in crate::admin_api) fn file(&self) -> ArchiveFile {
+        ArchiveFile(self.store.clone())
+    }
+
+    pub(in crate::admin_api) fn state(&self) -> Ref<'_, CopyState> {
+        self.state.borrow()
+    }
+}
+
+/// The handle with which a stopping node closes its copy.
+pub struct ArchiveFile(Arc<Mutex<Option<Store>>>);
+
+impl ArchiveFile {
+    /// Leaves a single file, and lets no later job open it again.
+    pub async fn close(self) {
+        let mut slot = self.0.lock_owned().await;
+        let Some(mut store) = slot.take() else { return };
+        if let Ok(Err(error)) = spawn_blocking(move || store.checkpoint()).await {
+            tracing::error!(name: "archive_failed", target: "storage", "cannot close the archive: {error}");
+        }
+        std::mem::forget(slot);
+    }
+}
