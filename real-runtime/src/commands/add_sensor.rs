@@ -84,8 +84,8 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     (login.user, login.password) = (Some(name.clone()), saved.clone());
     if exists && (saved.is_none() || is_refused(&login)?) {
         return Err(Failure::run(format!(
-            "the user {name} exists, and {} lacks its password; choose another name, or first run `quorate users \
-             remove {name}`",
+            "the user {name} exists, and {} lacks its password; name its folder with --folder, or choose another \
+             name",
             folder.display()
         )));
     }
@@ -130,7 +130,8 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 }
 
 fn check_name(name: &str) -> Result<(), Failure> {
-    let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-' || it == '_');
+    let is_plain =
+        !name.starts_with('-') && name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-' || it == '_');
     // The default rules give each user the topics under its own name.
     match name {
         "lab" | "public" => Err(Failure::usage(format!(

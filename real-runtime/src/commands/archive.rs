@@ -146,8 +146,9 @@ fn confirm_retention(
         return Ok(());
     }
     confirmation.ask(&format!(
-        "delete any readings of {filter} that are older than {}",
-        duration::format(keep_s.into())
+        "delete any readings of {filter} that are older than {}, which is before {}",
+        duration::format(keep_s.into()),
+        describe_utc(cutoff_ms)
     ))
 }
 
@@ -160,10 +161,15 @@ fn deletion(options: &DeleteOptions) -> Result<Deletion, Failure> {
     }
     let range =
         TimeRange::parse(since.as_deref(), until.as_deref(), &parse_zone(time_zone)?, SystemTime::now())?;
-    Ok(Deletion { filter: filter.clone(), since_ms: range.since_ms.max(0), until_ms: range.until_ms })
+    Ok(Deletion {
+        filter: filter.clone(),
+        since_ms: range.since_ms.max(0),
+        until_ms: range.until_ms,
+        requested_ms: 0,
+    })
 }
 
-fn describe_deletion(Deletion { filter, since_ms, until_ms }: &Deletion) -> String {
+fn describe_deletion(Deletion { filter, since_ms, until_ms, .. }: &Deletion) -> String {
     let since = if *since_ms == 0 { String::new() } else { format!(" from {}", describe_utc(*since_ms)) };
     let until = if *until_ms == i64::MAX { "now".to_owned() } else { describe_utc(*until_ms) };
     format!("the readings of {filter}{since} until {until}")

@@ -156,7 +156,7 @@ pub(super) fn token(args: &InviteArgs, connection: Option<&ConnectionOptions>) -
     Ok(token.encode())
 }
 
-pub(super) fn check_ca_key(folder: &Path) -> Result<(), Failure> {
+fn check_ca_key(folder: &Path) -> Result<(), Failure> {
     if !folder.join("certs/ca.key").is_file() {
         return Err(Failure::run(format!(
             "{} has no CA key (certs/ca.key) to sign the new host's certificate; specify the directory \

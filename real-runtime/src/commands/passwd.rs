@@ -4,11 +4,12 @@ use clap::Args;
 use quorate_common::error::Failure;
 use quorate_node::auth::{PasswordFileError, Passwords};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
-use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Stdin, Write as _};
+use std::io::{self, IsTerminal as _, Read as _, Stdin, Write as _};
 use std::path::PathBuf;
 
 /// Maximum length of an MQTT password, in bytes.
 const PASSWORD_BYTES_MAX: u64 = 65_535;
+const CTRL_C: u8 = 3;
 
 /// Arguments of `quorate passwd`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,16 +133,19 @@ pub(super) fn prompt_once(stdin: &Stdin, prompt: &str) -> Result<Vec<u8>, Failur
     let line = read_line(stdin);
     drop(echo_off);
     eprintln!();
-    line
+    line.and_then(|line| if line.ends_with(&[CTRL_C]) { Err(Failure::run("cancelled")) } else { Ok(line) })
 }
 
 fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
     let mut line = Vec::new();
-    stdin
-        .lock()
-        .take(PASSWORD_BYTES_MAX + 2)
-        .read_until(b'\n', &mut line)
-        .map_err(|error| Failure::run(format!("cannot read the password: {error}")))?;
+    let is_terminal = stdin.is_terminal();
+    for byte in stdin.lock().take(PASSWORD_BYTES_MAX + 2).bytes() {
+        let byte = byte.map_err(|error| Failure::run(format!("cannot read the password: {error}")))?;
+        line.push(byte);
+        if byte == b'\n' || byte == CTRL_C && is_terminal {
+            break;
+        }
+    }
     if line.last() == Some(&b'\n') {
         line.pop();
     }
@@ -159,7 +163,7 @@ fn read_line(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
 /// Turns off the terminal's echo until this value is dropped.
 ///
 /// Keyboard signals are disabled too, because a signal would kill the process and leave echo turned
-/// off. The user can abort by entering an empty password instead.
+/// off. Ctrl-C ends the line instead.
 struct EchoOffGuard<'a> {
     terminal: &'a Stdin,
     original: Termios,
@@ -172,6 +176,7 @@ impl<'a> EchoOffGuard<'a> {
         let original = tcgetattr(terminal).map_err(failed)?;
         let mut no_echo = original.clone();
         no_echo.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
+        no_echo.special_codes[rustix::termios::SpecialCodeIndex::VEOL] = CTRL_C;
         tcsetattr(terminal, OptionalActions::Flush, &no_echo).map_err(failed)?;
         Ok(EchoOffGuard { terminal, original })
     }

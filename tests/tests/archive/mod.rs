@@ -8,6 +8,8 @@ mod copies;
 mod lost_machines;
 #[cfg(full_campaign)]
 mod transfers;
+#[cfg(full_campaign)]
+mod wrong_clocks;
 
 use serde_json::Value;
 use std::ops::Range;

@@ -37,12 +37,14 @@ fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
     assert!(back_up().contains("It was rebuilt"));
     verify().assert_success();
 
-    let target = Cluster::builder(3).shards(2).start();
-    target.succeed(&format!("restore --config 2.toml {}", files("backup")[1].display()));
-    publish(&target, 3, 211..215, 1);
-    let export = target.run("export --config 1.toml --format jsonl --raw").assert_success();
-    assert_eq!(numbers(&export.stdout), Vec::from_iter((0..215).filter(|number| number % 7 != 0)));
-    assert!(export.stderr.contains("restored"), "the time since the backup is a gap: {}", export.stderr);
+    // The second target has begun a data set of its own.
+    for target in [Cluster::builder(3).shards(2).start(), start(3, "")] {
+        target.succeed(&format!("restore --config 2.toml {}", files("backup")[1].display()));
+        publish(&target, 3, 211..215, 1);
+        let export = target.run("export --config 1.toml --format jsonl --raw").assert_success();
+        assert_eq!(numbers(&export.stdout), Vec::from_iter((0..215).filter(|number| number % 7 != 0)));
+        assert!(export.stderr.contains("restored"), "the time since the backup is a gap: {}", export.stderr);
+    }
 }
 
 #[test]

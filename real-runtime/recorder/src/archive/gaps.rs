@@ -15,6 +15,7 @@ pub fn cause(reason: GapReason) -> &'static str {
         GapReason::Restored => "an older state was restored",
         GapReason::QueueFull => "the archive's queue was full",
         GapReason::DiskBudget => "the archive had reached its disk budget",
+        GapReason::WrongClock => "readings were stamped by a wrong clock, and had expired on arrival",
         GapReason::Damaged => "the archive's file was damaged",
     }
 }

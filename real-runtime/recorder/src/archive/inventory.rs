@@ -28,6 +28,8 @@ pub struct Inventory {
     pub gaps: Vec<ArchiveGap>,
     /// The time of the copy's last barrier.
     pub synced_ms: i64,
+    /// Identifies the deletions, once the copy has finished them all. Only copies with the same value exchange rows.
+    pub deletions: Option<u64>,
 }
 
 impl Inventory {

@@ -20,6 +20,7 @@ mod tests;
 mod view;
 
 pub use error::ArchiveError;
+pub use exclusions::PLAUSIBLE_FROM_MS;
 pub use gaps::cause;
 pub use import::ImportSource;
 pub use inventory::{Digest, HOUR_MS, Inventory};

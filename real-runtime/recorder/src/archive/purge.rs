@@ -2,7 +2,7 @@
 
 use super::error::ArchiveError;
 use super::inventory::{Digest, HOUR_MS};
-use super::store::{Store, fingerprint};
+use super::store::Store;
 use rusqlite::OptionalExtension as _;
 use std::ops::Range;
 
@@ -27,7 +27,7 @@ impl Store {
                     .query_row([from], |row| row.try_into())
                     .optional()?;
                 let Some((topic, name)): Option<(i64, String)> = next else {
-                    (store.purge_from, store.state.purged) = (None, fingerprint(&store.policy.deletions));
+                    store.purge_from = None;
                     break;
                 };
                 for range in store.exclusions.of(&name) {

@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 
 /// The staged rows are merged at this size.
 const STAGED_BYTES_MAX: usize = 4 << 20;
+/// A reading that follows a barrier, but is dated this long before it, has a wrong time.
+const DELAY_MS_MAX: i64 = 60_000;
 
 /// An event of the connection that feeds a copy.
 #[derive(Debug)]
@@ -124,11 +126,11 @@ impl Store {
                 self.add_gap(gap.from_ms, gap.to_ms, GapReason::QueueFull);
                 Ok(())
             }
-            _ => self.stage(&Row::new(message, offset.0)),
+            _ => self.stage(&Row::new(message, offset.0), now_ms),
         }
     }
 
-    fn stage(&mut self, row: &Row) -> Result<(), ArchiveError> {
+    fn stage(&mut self, row: &Row, now_ms: i64) -> Result<(), ArchiveError> {
         if self.is_over_budget() {
             let previous_ms = self.state.queue.discarded_ms.replace(row.arrived_ms);
             self.add_gap(previous_ms.unwrap_or(row.arrived_ms), row.arrived_ms, GapReason::DiskBudget);
@@ -143,6 +145,8 @@ impl Store {
                 row.checksum(),
             )?;
             self.staged = (self.staged.0 + 1, self.staged.1 + row.bytes());
+        } else if row.arrived_ms < self.state.synced_ms - DELAY_MS_MAX && !self.exclusions.has_deletions() {
+            self.add_gap(self.state.synced_ms, now_ms, GapReason::WrongClock);
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! The writing connection: its transactions, and the insertion of rows.
 
 use super::error::ArchiveError;
-use super::exclusions::Exclusions;
+use super::exclusions::{self, Exclusions};
 use super::gaps;
 use super::inventory::{Digest, HOUR_MS, Inventory};
 use super::queue::QueueState;
@@ -11,9 +11,7 @@ use super::view::{self, read_staged};
 use crate::export::with_suffix;
 use crate::record::is_text;
 use bytestring::ByteString;
-use quorate_common::admin_types::v1::archive::{
-    ArchiveGap, ArchivePolicy, Deletion, GapReason, Imported, LATEST_MS,
-};
+use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, GapReason, Imported, LATEST_MS};
 use rusqlite::{Connection, OptionalExtension as _};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
@@ -57,8 +55,8 @@ pub(super) struct State {
     pub(super) data_set: Option<String>,
     /// The time before the last barrier, or 0.
     pub(super) synced_ms: i64,
-    /// The number and the checksum of the deletions that have been carried out.
-    pub(super) purged: (usize, u64),
+    /// The hashes of the deletions that have been carried out.
+    pub(super) deleted: Vec<u64>,
     pub(super) queue: QueueState,
 }
 
@@ -79,8 +77,10 @@ pub struct Summary {
     pub gap_version: u64,
     /// Whether readings are being discarded.
     pub is_over_budget: bool,
-    /// Whether a requested deletion has yet to be carried out.
+    /// Whether the file may still have rows of a requested deletion.
     pub is_purging: bool,
+    /// Whether a deletion awaits [`Store::finish_deletions`].
+    pub has_open_deletions: bool,
     /// Whether this store has seen the start of the current connection.
     pub is_attached: bool,
     /// The time of each subscription.
@@ -178,7 +178,7 @@ impl Store {
         if self.policy == *policy {
             return Ok(());
         }
-        let exclusions = Exclusions::new(policy);
+        let exclusions = Exclusions::new(policy, &self.state.deleted);
         if exclusions != self.exclusions || self.policy.id.is_empty() {
             (self.exclusions, self.purge_from) = (exclusions, Some(0));
             self.topics.clear();
@@ -186,6 +186,26 @@ impl Store {
         self.policy.clone_from(policy);
         self.state.data_set = Some(policy.id.clone());
         self.write(|_| Ok(()))
+    }
+
+    /// Ends the deletions of `policy`, unless the policy has others by now or their rows remain. The caller has stored
+    /// all readings that preceded them. Later readings are accepted, even if a wrong clock dates them back.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn finish_deletions(&mut self, policy: &ArchivePolicy) -> Result<(), ArchiveError> {
+        if policy.deletions == self.policy.deletions && self.purge_from.is_none() {
+            self.state.deleted = policy.deletions.iter().map(exclusions::hash).collect();
+            self.exclusions = Exclusions::new(&self.policy, &self.state.deleted);
+            self.topics.clear();
+        }
+        self.write(|_| Ok(()))
+    }
+
+    /// See [`Inventory::deletions`].
+    pub fn deletions(&self) -> Option<u64> {
+        let hashes = self.policy.deletions.iter().map(exclusions::hash);
+        (!self.exclusions.has_deletions()).then(|| hashes.fold(0, u64::wrapping_add))
     }
 
     /// Sets the size from which no rows are added.
@@ -229,7 +249,8 @@ impl Store {
             gaps: self.gaps.clone(),
             gap_version: self.gap_version,
             is_over_budget: self.is_over_budget(),
-            is_purging: self.state.purged != fingerprint(&self.policy.deletions),
+            is_purging: self.exclusions.has_deletions() && self.purge_from.is_some(),
+            has_open_deletions: self.exclusions.has_deletions(),
             is_attached: self.is_attached,
             subscribed_ms: self.state.queue.subscribed_ms(&self.policy),
         }
@@ -259,11 +280,11 @@ impl Store {
     pub fn inventory(&self, has_passed_barrier: bool) -> Inventory {
         let (mut gaps, synced_ms) = (self.gaps.clone(), self.state.synced_ms);
         gaps.extend((!has_passed_barrier).then(|| gaps::open(synced_ms, LATEST_MS, GapReason::NoCopy)));
-        Inventory { hours: self.hours.clone(), gaps, synced_ms }
+        Inventory { hours: self.hours.clone(), gaps, synced_ms, deletions: self.deletions() }
     }
 
-    /// Adds the rows that the file lacks, in one transaction. If `are_foreign`, the rows of a recorder are also
-    /// compared with the recorded ones by their content.
+    /// Adds the rows that the file lacks, in one transaction. If they `are_foreign`, from an import, finished
+    /// deletions exclude them too, and the rows of a recorder are compared with the recorded ones by their content.
     ///
     /// # Errors
     /// If the budget is spent, or the file cannot be written.
@@ -273,9 +294,14 @@ impl Store {
         }
         self.merge()?;
         self.write(|store| {
-            let mut result = Imported::default();
+            let (mut result, all) = (Imported::default(), Exclusions::new(&store.policy, &[]));
+            let mut deleted = (ByteString::new(), Vec::new());
             for row in rows {
-                match store.topic_id(row)? {
+                if are_foreign && deleted.0 != row.topic {
+                    deleted = (row.topic.clone(), all.of(&row.topic));
+                }
+                let is_deleted = deleted.1.iter().any(|range| range.contains(&row.arrived_ms));
+                match if is_deleted { None } else { store.topic_id(row)? } {
                     None => result.excluded += 1,
                     Some(topic) if are_foreign && row.id < 0 && store.has_recorded(topic, row)? => {
                         result.known += 1;
@@ -298,6 +324,22 @@ impl Store {
             self.gaps = gaps::intersect(&self.gaps, theirs);
         }
         self.gaps.iter_mut().for_each(|gap| gap.is_final |= is_last);
+        self.write(|_| Ok(()))
+    }
+
+    /// Records the gaps of an imported copy of an earlier data set, up to the start of this one.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn inherit_gaps(&mut self, theirs: &[ArchiveGap]) -> Result<(), ArchiveError> {
+        let started_ms = self.policy.started_ms.unwrap_or(0);
+        let earlier =
+            theirs.iter().filter(|gap| gap.reason != GapReason::Starting && gap.from_ms < started_ms);
+        self.gaps.extend(earlier.map(|gap| ArchiveGap {
+            to_ms: gap.to_ms.min(started_ms),
+            is_final: true,
+            ..*gap
+        }));
         self.write(|_| Ok(()))
     }
 
@@ -463,12 +505,6 @@ impl Store {
             Ok(store.connection.execute_batch("DELETE FROM staging")?)
         })
     }
-}
-
-/// Identifies a list of deletions.
-pub(super) fn fingerprint(deletions: &[Deletion]) -> (usize, u64) {
-    let json = serde_json::to_vec(deletions).expect("deletions are representable as JSON");
-    (deletions.len(), if deletions.is_empty() { 0 } else { xxhash_rust::xxh64::xxh64(&json, 0) })
 }
 
 fn inodes(path: &Path) -> [Option<u64>; 2] {

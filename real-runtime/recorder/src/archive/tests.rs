@@ -174,6 +174,7 @@ fn deleted_and_expired_rows_free_their_space_and_do_not_return() {
         filter: "+/1".to_owned(),
         since_ms: 0,
         until_ms: all[29_000].arrived_ms,
+        requested_ms: 1,
     });
     store.set_policy(&policy).unwrap();
     while store.purge_step().unwrap() {}
@@ -182,6 +183,14 @@ fn deleted_and_expired_rows_free_their_space_and_do_not_return() {
     assert!(read(&path) == kept && store.bytes() < bytes * 2 / 3);
     assert_eq!(store.insert(&all, false).unwrap().excluded as usize, all.len() - kept.len());
     scrub(&path).unwrap();
+
+    // A finished deletion still refuses imports, but no longer the readings that arrive.
+    assert_eq!(store.deletions(), None);
+    store.finish_deletions(&policy).unwrap();
+    assert_eq!(
+        [true, false].map(|are_foreign| store.insert(&all[28_000..28_001], are_foreign).unwrap().added),
+        [0, 1]
+    );
 }
 
 #[test]

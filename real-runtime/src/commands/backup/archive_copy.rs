@@ -112,7 +112,7 @@ pub(super) fn prune(path: &Path, current: &ArchivePolicy, oldest: &Path) -> Resu
         let mut store = Store::open(path, Durability::Backup)?;
         store.set_policy(&policy)?;
         while store.purge_step()? {}
-        Ok(())
+        store.finish_deletions(&policy)
     };
     purge().map_err(|error| failure(path, &error))
 }

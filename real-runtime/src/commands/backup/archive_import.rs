@@ -38,7 +38,7 @@ pub(in crate::commands) fn run(mut api: Api, path: &Path) -> Result<ImportReport
         return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
     };
     // Read this first, because a node may be adding rows to the file.
-    let coverage = source.coverage()?.filter(|(id, _)| *id == policy.id);
+    let coverage = source.coverage()?;
     let (mut connection, mut report) = (Connection::new(api), ImportReport::default());
     let (mut nodes, mut bytes) = (None::<Vec<u32>>, 0);
     let unfinished =
@@ -60,10 +60,13 @@ pub(in crate::commands) fn run(mut api: Api, path: &Path) -> Result<ImportReport
     report
         .warnings
         .extend(late.map(|it| format!("node {} fetches the readings later; see `quorate archive`", it.node)));
-    if let Some((_, gaps)) = coverage {
+    if let Some((id, gaps)) = coverage {
         connection
             .api
-            .post::<()>("/archive/coverage", &ImportCoverageRequest { nodes, gaps })
+            .post::<()>(
+                "/archive/coverage",
+                &ImportCoverageRequest { nodes, gaps, is_foreign: id != policy.id },
+            )
             .map_err(unfinished)?;
     }
     Ok(report)

@@ -2,7 +2,7 @@
 
 use super::host::RemoteHost;
 use super::lab::Lab;
-use super::session::SudoPassword;
+use super::session::{SessionError, SudoPassword};
 use super::wait_until;
 use crate::commands::output::print_line;
 use quorate_common::address::{Address, Host};
@@ -45,21 +45,31 @@ pub(super) struct Cluster {
     pub(super) members: Vec<Member>,
     /// The hosts that this command has locked.
     pub(super) hosts: Vec<RemoteHost>,
+    /// The hosts that could not be reached, each with its error.
+    unreachable: Vec<(Host, String)>,
 }
 
 impl Cluster {
     /// Asks the first host that responds for the members. The host at `avoided` is not contacted.
     pub(super) fn find(lab: Lab, sudo: SudoPassword, avoided: Option<&Host>) -> Result<Self, Failure> {
-        let (mut cluster, mut errors) =
-            (Cluster { lab, sudo, members: Vec::new(), hosts: Vec::new() }, Vec::new());
+        let (mut cluster, mut errors) = (
+            Cluster { lab, sudo, members: Vec::new(), hosts: Vec::new(), unreachable: Vec::new() },
+            Vec::new(),
+        );
         for address in cluster.lab.known_addresses()?.iter().filter(|address| Some(*address) != avoided) {
-            match cluster.connect(address).and_then(|index| list_members(&mut cluster.hosts[index])) {
+            let index = match cluster.connect(address) {
+                Err(error) if cluster.unreachable.iter().any(|(other, _)| other == address) => {
+                    errors.push(error.to_string());
+                    continue;
+                }
+                // Trying the other hosts could take the locks that another run needs next.
+                result => result?,
+            };
+            match list_members(&mut cluster.hosts[index]) {
                 Ok(members) => {
                     cluster.hosts.retain(|host| members.iter().any(|member| member.address == host.address));
                     return Ok(Cluster { members, ..cluster });
                 }
-                // Trying the other hosts could take the locks that the other run needs next.
-                Err(error) if error.to_string().contains("another run") => return Err(error),
                 Err(error) => errors.push(error.to_string()),
             }
         }
@@ -74,12 +84,26 @@ impl Cluster {
         if let Some(index) = self.hosts.iter().position(|host| host.address == *address) {
             return Ok(index);
         }
+        if let Some((_, error)) = self.unreachable.iter().find(|(other, _)| other == address) {
+            return Err(Failure::run(error));
+        }
         let target = self.lab.target(address);
         print_line(&format!("{}: checking the host", target.destination))?;
-        self.hosts.push(match self.lab.hosts.rebooting == Some(address.to_string()) {
-            true => RemoteHost::await_reboot(&target, &mut self.sudo)?,
-            false => RemoteHost::connect(&target, &mut self.sudo)?,
-        });
+        let host = match self.lab.hosts.rebooting == Some(address.to_string()) {
+            true => Ok(RemoteHost::await_reboot(&target, &mut self.sudo)?),
+            false => RemoteHost::connect(&target, &mut self.sudo),
+        };
+        self.hosts.push(host.map_err(|error| match error {
+            SessionError::Connection(cause) => {
+                let (folder, name) = (self.lab.folder.display(), &target.destination);
+                let error = format!(
+                    "{cause}. If the host is lost, run `quorate replace-host {folder} {name} NEW_HOST`"
+                );
+                self.unreachable.push((address.clone(), error.clone()));
+                Failure::run(error)
+            }
+            SessionError::Other(failure) => failure,
+        })?);
         Ok(self.hosts.len() - 1)
     }
 

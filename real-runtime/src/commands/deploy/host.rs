@@ -74,7 +74,7 @@ impl RemoteHost {
                 // A host that is shutting down can refuse anything.
                 Err(SessionError::Other(failure)) => failure.to_string(),
             };
-            if began.elapsed() > REBOOT_TIMEOUT || cause.contains("sudo refuses") {
+            if began.elapsed() > REBOOT_TIMEOUT || cause.contains("sudo refuses") || cause == "cancelled" {
                 return Err(Failure::run(format!("{cause}. The host has not returned from its reboot")));
             }
             std::thread::sleep(2 * POLL_INTERVAL);

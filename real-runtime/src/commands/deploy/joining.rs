@@ -104,6 +104,15 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
     let mut cluster = Cluster::find(lab, existing.access.sudo()?, Some(&address))?;
     check_joinable(&cluster)?;
     let member = cluster.members.iter().find(|member| member.address == address);
+    if member.is_none()
+        && pending.is_none()
+        && cluster.members.iter().any(|it| Some(&it.address) == target.address.as_ref())
+    {
+        return print_line(&format!(
+            "{name} is no longer a member, and {} is one; nothing remains to do",
+            target.destination
+        ));
+    }
     let node = pending
         .map(|pending| pending.node)
         .or(member.map(|member| member.node))
@@ -151,7 +160,10 @@ pub(in crate::commands) fn replace(options: &ReplaceOptions) -> Result<(), Failu
     if host.address != address {
         cluster.lab.hosts.ssh.remove(&address.to_string());
         saved_connection::remove_host(&cluster.lab.folder, &address)?;
-        warn(&format!("the sensors still know the address {address}; replace it with {}", host.address));
+        warn(&format!(
+            "the sensors know the address {address}, but not {}; repeat `quorate add-sensor` for each",
+            host.address
+        ));
     }
     cluster.lab.hosts.replacing = None;
     cluster.lab.hosts.rebooting.take_if(|rebooting| *rebooting == address.to_string());
@@ -170,7 +182,15 @@ fn check_joinable(cluster: &Cluster) -> Result<(), Failure> {
              (docs/guide/backup.md)",
         ));
     }
-    invite::check_ca_key(&cluster.lab.folder)
+    let key = cluster.lab.folder.join("certs/ca.key");
+    match key.is_file() {
+        true => Ok(()),
+        false => Err(Failure::run(format!(
+            "{} is missing, and must sign the new node's certificate; put it back, or see \
+             docs/reference/deploy.md#a-lost-directory",
+            key.display()
+        ))),
+    }
 }
 
 /// Connects to the host of the new node, which does not count among the cluster's hosts.

@@ -64,7 +64,12 @@ impl Programs {
             }
             host.report(&format!("trying {} ({})", path.display(), format_bytes(bytes.len() as u64)))?;
             let outcome = host.session.try_run(&["stage", checksum], bytes)?;
-            if !outcome.has_succeeded {
+            if !outcome.has_succeeded && outcome.errors.contains("Segmentation fault") {
+                return Err(host.failure(&format!(
+                    "{} crashes there; the file may be damaged or cut off",
+                    path.display()
+                )));
+            } else if !outcome.has_succeeded {
                 let library =
                     if host.facts.c_library.is_empty() { "not glibc" } else { &host.facts.c_library };
                 return Err(host.failure(&format!(
@@ -104,6 +109,11 @@ impl Programs {
         };
         let Some(path) = self.paths.iter().find(fits) else {
             let command = build_command(processor);
+            if self.is_given {
+                return Err(host.failure(&format!(
+                    "no file of --binary is for its processor, {processor}; build one with `{command}`"
+                )));
+            }
             return Err(host.failure(&format!(
                 "there is no release binary for its processor, {processor}; build one with `{command}` in the \
                  repository, and run this program from its directory target, or pass the binary with --binary"

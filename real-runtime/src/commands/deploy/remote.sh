@@ -154,8 +154,12 @@ install_node() {
     sync
 }
 
+# Prints the last problems of the service.
 print_log() {
-    journalctl --unit quorate --lines 50 --output cat --no-pager --since -15min | grep -v '^quorate.service\|^St\|^Failed to start' | tail -n 3
+    journalctl --unit quorate --since -2min --output cat --no-pager |
+        grep -v '  INFO \|  WARN \|^St\|^Failed to start\|^listening \|^dashboard \|^cluster ready\|Deactivated\|Consumed' |
+        tail -n 3
+    echo "(see 'sudo journalctl --unit quorate' there)"
 }
 
 # Runs `systemctl start` or `systemctl restart`.

@@ -28,12 +28,14 @@ const LINE_BYTES_MAX: usize = 32 << 20;
 pub(super) struct SudoPassword {
     password: Option<Vec<u8>>,
     is_from_file: bool,
+    /// The host for which the user has typed the password.
+    is_for: Option<String>,
 }
 
 impl SudoPassword {
     pub(super) fn new(file: Option<&Path>) -> Result<Self, Failure> {
         let password = file.map(read_password).transpose()?.map(String::into_bytes);
-        Ok(SudoPassword { is_from_file: password.is_some(), password })
+        Ok(SudoPassword { is_from_file: password.is_some(), password, is_for: None })
     }
 
     fn get(&mut self, destination: &str, was_refused: bool) -> Result<&[u8], Failure> {
@@ -46,8 +48,14 @@ impl SudoPassword {
                     ),
                 }));
             }
-            self.password =
-                Some(prompt_once(&io::stdin(), &format!("Password for sudo on {destination}: "))?);
+            let refusal = if was_refused && self.is_for.as_deref() == Some(destination) {
+                "That was wrong. "
+            } else {
+                ""
+            };
+            let prompt = format!("{refusal}Password for sudo on {destination}: ");
+            self.password = Some(prompt_once(&io::stdin(), &prompt)?);
+            self.is_for = Some(destination.to_owned());
         }
         Ok(self.password.as_deref().unwrap_or_default())
     }

@@ -1,7 +1,7 @@
 //! The requests that members send each other about their copies.
 
 use super::barrier;
-use super::maintenance::await_purge;
+use super::maintenance::await_deletions;
 use super::queries::{CancelQuery, ReadQuery, StartQuery};
 use super::routing::Prepare;
 use crate::admin_api::state::Server;
@@ -45,6 +45,7 @@ member_calls! {
     FetchRows "archive_rows" -> String,
     ImportRows "archive_import" -> Option<Imported>,
     ImportCoverage "archive_coverage" -> (),
+    FetchTime "archive_time" -> i64,
     PassBarrier "archive_barrier" -> bool,
     AwaitPurge "archive_await_purge" -> bool,
     Prepare "archive_prepare" -> Option<super::routing::Readiness>,
@@ -73,6 +74,16 @@ impl FetchStatus {
     }
 }
 
+/// Asks for the member's system time.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FetchTime;
+
+impl FetchTime {
+    async fn run(self, _: &Server) -> Result<i64, String> {
+        Ok(super::now_ms())
+    }
+}
+
 /// Asks for all hours, after a barrier.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api) struct FetchInventory {
@@ -93,6 +104,9 @@ impl FetchInventory {
         let is_whole = self.unless_settled.is_none();
         let began_ms = super::now_ms();
         let has_passed_barrier = is_whole && barrier::pass(server, BARRIER_TIMEOUT).await.is_ok();
+        if has_passed_barrier {
+            await_deletions(server, BARRIER_TIMEOUT, |summary| summary.has_open_deletions).await?;
+        }
         let read = move |store: &mut Store| {
             // A settled hour can have staged rows too, from a late queue.
             if is_whole || store.has_staged_before(self.unless_settled.map_or(0, |(hour, _)| hour))? {
@@ -158,13 +172,20 @@ impl ImportRows {
 
 /// Tells a holder that it has imported all rows of a whole copy with these gaps.
 #[derive(Serialize, Deserialize)]
-pub(in crate::admin_api) struct ImportCoverage(pub(in crate::admin_api) Vec<ArchiveGap>);
+pub(in crate::admin_api) struct ImportCoverage {
+    pub(in crate::admin_api) gaps: Vec<ArchiveGap>,
+    pub(in crate::admin_api) is_foreign: bool,
+}
 
 impl ImportCoverage {
     async fn run(self, server: &Server) -> Result<(), String> {
         // A new copy records its first gap only when it subscribes.
         barrier::pass(server, BARRIER_TIMEOUT).await?;
-        server.write_archive(move |store| store.reconcile(Some(&self.0), false)).await
+        let apply = move |store: &mut Store| match self.is_foreign {
+            true => store.inherit_gaps(&self.gaps),
+            false => store.reconcile(Some(&self.gaps), false),
+        };
+        server.write_archive(apply).await
     }
 }
 
@@ -185,9 +206,6 @@ pub(in crate::admin_api) struct AwaitPurge;
 
 impl AwaitPurge {
     async fn run(self, server: &Server) -> Result<bool, String> {
-        // The copy must also have refused the deleted readings in its queue, before a deletion is withdrawn.
-        let has_drained =
-            server.holder_policy().is_none() || barrier::pass(server, BARRIER_TIMEOUT / 2).await.is_ok();
-        Ok(await_purge(server, PURGE_TIMEOUT - BARRIER_TIMEOUT / 2).await? && has_drained)
+        await_deletions(server, PURGE_TIMEOUT, |summary| summary.has_open_deletions).await
     }
 }

@@ -1,7 +1,7 @@
 //! Changes the policy without an operator: its holders, the start of its filters, and its time of retention.
 //! Also keeps the archive's queues out of the space that other sessions need.
 
-use super::calls::{FetchStatus, PassBarrier};
+use super::calls::{FetchStatus, FetchTime, PassBarrier};
 use super::{TICK, now_ms};
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
@@ -11,6 +11,7 @@ use broker_core::membership::{Member, MemberState};
 use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy, CopyStatus};
 use quorate_node::access::archive;
 use quorate_node::node::Node;
+use quorate_recorder::archive::PLAUSIBLE_FROM_MS;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -101,16 +102,29 @@ async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), Ad
         *advanced_at = Instant::now();
         return Ok(());
     };
-    let elapsed = advanced_at.elapsed();
-    if elapsed >= (Duration::from_secs(keep_s.into()) / 100).clamp(RETENTION_STEPS.0, RETENTION_STEPS.1) {
-        let (now_ms, step_ms) = (now_ms(), 2 * elapsed.as_millis() as i64);
+    // Beyond this time, the readings that arrive at the member with the slowest clock would soon expire.
+    let (slowest_ms, elapsed) = (slowest_clock_ms(server).await, advanced_at.elapsed());
+    let limit_ms = slowest_ms + i64::from(keep_s) * 500;
+    if policy.retention_ms > limit_ms {
+        update(server, &|it| it.iter_mut().for_each(|it| it.retention_ms = it.retention_ms.min(slowest_ms)))
+            .await?;
+    } else if elapsed
+        >= (Duration::from_secs(keep_s.into()) / 100).clamp(RETENTION_STEPS.0, RETENTION_STEPS.1)
+    {
+        let (target_ms, step_ms) = (now_ms().max(slowest_ms).min(limit_ms), 2 * elapsed.as_millis() as i64);
         *advanced_at = Instant::now();
-        update(server, &|it| {
-            it.iter_mut().for_each(|it| it.retention_ms = now_ms.min(it.retention_ms + step_ms));
-        })
-        .await?;
+        let advance =
+            |policy: &mut ArchivePolicy| policy.retention_ms = target_ms.min(policy.retention_ms + step_ms);
+        update(server, &|policy| policy.iter_mut().for_each(advance)).await?;
     }
     Ok(())
+}
+
+/// The earliest time of the members that respond, except for clocks that were never set.
+pub(in crate::admin_api) async fn slowest_clock_ms(server: &Server) -> i64 {
+    let times = server.cluster.read_all(&FetchTime).await.responses.into_iter().map(|(_, time_ms)| time_ms);
+    let known_ms = || server.archive_policy().map_or(0, |policy| policy.retention_ms);
+    times.filter(|time_ms| *time_ms >= PLAUSIBLE_FROM_MS).min().unwrap_or_else(known_ms)
 }
 
 /// A policy without filters, for a new data set.

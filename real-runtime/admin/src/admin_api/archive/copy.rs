@@ -71,7 +71,7 @@ impl Server {
             Err(error) => return Err(self.on_archive_error(&path, &error)),
         };
         let previous = copy.state.replace(state);
-        if previous.summary.gaps != copy.state().summary.gaps || previous.summary.is_purging {
+        if previous.summary.gaps != copy.state().summary.gaps || previous.summary.has_open_deletions {
             self.archive.changed.notify_waiters();
         }
         result.map_err(|error| error.to_string())

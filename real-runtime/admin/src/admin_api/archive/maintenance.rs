@@ -1,9 +1,9 @@
 //! Merges, purges and scrubs this node's file, also at a former holder.
 
-use super::TICK;
+use super::{TICK, barrier};
 use crate::admin_api::state::Server;
-use quorate_common::admin_types::v1::archive::GapReason;
-use quorate_recorder::archive::{Store, damaged_path};
+use quorate_common::admin_types::v1::archive::{ArchivePolicy, GapReason};
+use quorate_recorder::archive::{Store, Summary, damaged_path};
 use std::fs;
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -21,12 +21,17 @@ const SCRUB_PAUSE_FACTOR: u32 = 50;
 pub(super) async fn run(server: Rc<Server>) {
     let (archive, mut merged_at, mut applied) = (&server.archive, Instant::now(), None);
     loop {
-        let has_changed = || (server.archive_policy() != applied).then_some(());
+        let can_finish =
+            || archive.copy.state().summary.has_open_deletions && archive.barriers.lag().is_some();
+        let could_finish = can_finish();
+        let has_changed =
+            || (server.archive_policy() != applied || can_finish() && !could_finish).then_some(());
         archive.wait_for(Instant::now() + CHECK_INTERVAL, has_changed).await;
         applied = server.archive_policy();
         archive.queries.expire();
         // The copy reports each failure itself.
         while server.write_archive(Store::purge_step).await == Ok(true) {}
+        finish_deletions(&server).await;
         if merged_at.elapsed() >= MERGE_INTERVAL && server.write_archive(Store::checkpoint).await.is_ok() {
             merged_at = Instant::now();
         }
@@ -34,13 +39,27 @@ pub(super) async fn run(server: Rc<Server>) {
     }
 }
 
-/// Returns whether the file has been purged within `limit`.
-pub(super) async fn await_purge(server: &Server, limit: Duration) -> Result<bool, String> {
+/// Ends the open deletions, once the queue has none of their readings. The next round repeats a failure.
+async fn finish_deletions(server: &Server) {
+    let has_open = server.archive.copy.state().summary.has_open_deletions;
+    let Some(policy) = server.archive_policy().filter(|_| has_open) else { return };
+    if server.holder_policy().is_none() || barrier::pass(server, CHECK_INTERVAL).await.is_ok() {
+        let policy = ArchivePolicy::clone(&policy);
+        _ = server.write_archive(move |store| store.finish_deletions(&policy)).await;
+    }
+}
+
+/// Returns whether the file's deletions have ceased to be `is_pending` within `limit`.
+pub(super) async fn await_deletions(
+    server: &Server,
+    limit: Duration,
+    is_pending: fn(&Summary) -> bool,
+) -> Result<bool, String> {
     // Any job applies the current policy.
     if let Err(error) = server.write_archive(|_| Ok(())).await {
         return if server.archive.copy.state().error.is_some() { Err(error) } else { Ok(true) };
     }
-    let is_purged = || (!server.archive.copy.state().summary.is_purging).then_some(());
+    let is_purged = || (!is_pending(&server.archive.copy.state().summary)).then_some(());
     Ok(server.archive.wait_for(Instant::now() + limit, is_purged).await.is_some())
 }
 

@@ -34,6 +34,8 @@ const CHUNKS_MAX: usize = 4;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a member's request waits for the next chunk, before the response tells it to ask again.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+/// A query ends if its client does not read for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 /// A query with the rights of its user.
 #[derive(Clone, Serialize, Deserialize)]
@@ -173,12 +175,19 @@ impl Scratch {
 struct Output(mpsc::Sender<Chunk>);
 
 impl Output {
-    fn send(&self, chunk: Chunk) -> io::Result<()> {
-        let is_sent = match self.0.try_send(chunk) {
-            Err(TrySendError::Full(chunk)) => self.0.blocking_send(chunk).is_ok(),
-            result => result.is_ok(),
-        };
-        if is_sent { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
+    /// Waits until the client has room for `chunk`. A stalled client must not keep its slot for ever.
+    fn send(&self, mut chunk: Chunk) -> io::Result<()> {
+        let mut waited = Duration::ZERO;
+        loop {
+            match self.0.try_send(chunk) {
+                Ok(()) => return Ok(()),
+                Err(TrySendError::Full(unsent)) if waited < STALL_TIMEOUT => chunk = unsent,
+                Err(_) => return Err(io::ErrorKind::BrokenPipe.into()),
+            }
+            let delay = (waited / 8).max(Duration::from_micros(200)).min(Duration::from_millis(100));
+            std::thread::sleep(delay);
+            waited += delay;
+        }
     }
 }
 
@@ -226,10 +235,9 @@ async fn start(server: &Server, query: Query) -> Result<mpsc::Receiver<Chunk>, Q
 }
 
 async fn receive(server: &Server, chunks: &mut mpsc::Receiver<Chunk>) -> Chunk {
-    let bug = || {
-        Chunk::Failed("the query's thread has failed; this is a bug in Quorate, please report it".to_owned())
-    };
-    let chunk = chunks.recv().await.unwrap_or_else(bug);
+    let ended =
+        || Chunk::Failed("the client has paused for too long, or the query's thread has failed".to_owned());
+    let chunk = chunks.recv().await.unwrap_or_else(ended);
     if matches!(chunk, Chunk::Failed(_)) {
         server.archive.copy.is_suspect.set(true);
     }

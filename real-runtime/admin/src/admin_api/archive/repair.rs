@@ -18,6 +18,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The readings of an hour that has ended more recently may still be in flight.
 const SETTLE_MS: i64 = 10 * 60_000;
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Rows from a copy with other deletions could include deleted ones.
+const DELETING: &str = "a deletion is in progress";
 
 #[derive(Default)]
 struct Repair {
@@ -40,7 +42,7 @@ pub(super) async fn run(server: Rc<Server>) {
         let summary = archive.copy.state().summary.clone();
         // Until all filters are in effect, the start of one cannot be told from a gap.
         let is_settled = policy.filters.iter().all(|filter| filter.since_ms.is_some());
-        if summary.is_over_budget || !is_settled {
+        if summary.is_over_budget || summary.has_open_deletions || !is_settled {
             continue;
         }
         let has_open_gap = summary.gaps.iter().any(|gap| !gap.is_final);
@@ -102,6 +104,10 @@ impl Repair {
             true => own,
             false => server.write_archive(|store| store.merge().map(|()| store.inventory(true))).await?,
         };
+        let deletions = own.deletions;
+        if deletions.is_none() || deletions != theirs.inventory.deletions {
+            return Err(DELETING.to_owned());
+        }
         let is_known = |hour, digest| {
             own.hours.get(&hour) == Some(&digest) || self.fetched.get(&(member, hour)) == Some(&digest)
         };
@@ -110,9 +116,11 @@ impl Repair {
                 let page = server.cluster.call_one(member, &FetchRows(range.clone()), CALL_TIMEOUT).await?;
                 let insert = move |store: &mut quorate_recorder::archive::Store| {
                     let RowPage { rows, next } = decode_page(&page)?;
-                    store.insert(&rows, false).map(|_| next)
+                    (store.deletions() == deletions)
+                        .then(|| store.insert(&rows, false).map(|_| next))
+                        .transpose()
                 };
-                range.after = server.write_archive(insert).await?;
+                range.after = server.write_archive(insert).await?.ok_or(DELETING)?;
                 if range.after.is_none() {
                     break;
                 }

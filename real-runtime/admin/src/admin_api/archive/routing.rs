@@ -2,7 +2,7 @@
 
 use super::barrier;
 use super::health::is_unresolved;
-use super::maintenance::await_purge;
+use super::maintenance::await_deletions;
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::v1::archive::{ArchiveGap, GapReason};
@@ -44,7 +44,7 @@ impl Prepare {
             return Ok(None);
         }
         let passed = barrier::pass(server, limit).await;
-        if !await_purge(server, PURGE_TIMEOUT).await? {
+        if !await_deletions(server, PURGE_TIMEOUT, |summary| summary.is_purging).await? {
             return Err("the copy is deleting readings".to_owned());
         }
         let merge = |store: &mut Store| store.merge().map(|()| (store.inventory(true), store.is_attached()));

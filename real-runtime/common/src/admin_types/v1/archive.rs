@@ -21,7 +21,7 @@ pub struct ArchivePolicy {
     pub filters: Vec<ArchiveFilter>,
     /// The latest filters that were removed.
     pub removed_filters: Vec<String>,
-    /// The readings that no copy may have.
+    /// The deletions, which each copy carries out once.
     pub deletions: Vec<Deletion>,
     /// When the first filter took effect.
     pub started_ms: Option<i64>,
@@ -70,6 +70,9 @@ pub struct Deletion {
     pub since_ms: i64,
     /// The end of the arrival times, which is excluded.
     pub until_ms: i64,
+    /// The time of the request, which the cluster sets. It tells two deletions of the same readings apart.
+    #[serde(default)]
+    pub requested_ms: i64,
 }
 
 /// A period whose readings can be missing. It includes both ends.
@@ -105,6 +108,8 @@ pub enum GapReason {
     DiskBudget,
     /// The file was damaged.
     Damaged,
+    /// Readings had expired on arrival, because a node's clock was wrong.
+    WrongClock,
 }
 
 impl ArchiveGap {
@@ -313,6 +318,8 @@ pub struct ImportCoverageRequest {
     pub nodes: Vec<u32>,
     /// The periods that it lacks.
     pub gaps: Vec<ArchiveGap>,
+    /// Whether the copy is from another data set, so that its gaps precede the start of this one.
+    pub is_foreign: bool,
 }
 
 impl std::ops::AddAssign for Imported {

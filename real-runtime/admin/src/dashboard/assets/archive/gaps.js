@@ -25,6 +25,7 @@ const CAUSES = {
   session_lost: "the archive's queue was deleted",
   restored: "an older state was restored",
   queue_full: "the archive's queue was full",
+  wrong_clock: "readings were stamped by a wrong clock, and had expired on arrival",
   disk_budget: "the archive had reached its disk budget",
   damaged: "the archive's file was damaged",
 };

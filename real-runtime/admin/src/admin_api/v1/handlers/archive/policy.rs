@@ -50,10 +50,14 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(new): Json<Ne
     Node::await_level_raise(call.node()).await;
     check_supported(&call)?;
     let empty = coordinator::new_policy(&call.server);
+    let slowest_ms = coordinator::slowest_clock_ms(&call.server).await;
     let mut changed = change(&call, Some(&empty), &|policy| {
-        // The time of retention stands still while no filter has one.
-        if policy.filters.iter().all(|it| it.keep_s.is_none()) {
-            policy.retention_ms = now_ms();
+        // The time of retention stands still while no filter has one. It may jump only for the filter whose
+        // deletion the operator has confirmed.
+        let is_affected =
+            |it: &ArchiveFilter| it.keep_s.is_some() && (it.filter != filter || it.keep_s <= keep_s);
+        if !policy.filters.iter().any(is_affected) {
+            policy.retention_ms = slowest_ms;
         }
         policy.removed_filters.retain(|removed| *removed != filter);
         if let Some(existing) = policy.filters.iter_mut().find(|it| it.filter == filter) {
@@ -120,7 +124,8 @@ pub(in crate::admin_api::v1) async fn delete(
     Json(mut deletion): Json<Deletion>,
 ) -> Changed {
     check_filter(&call, &deletion.filter)?;
-    // A deletion also refuses later arrivals, so only one that is meant for wrong clocks may reach into the future.
+    // A deletion also refuses imports, so only one that is meant for wrong clocks may reach into the future.
+    deletion.requested_ms = now_ms();
     if deletion.since_ms <= now_ms() {
         deletion.until_ms = deletion.until_ms.min(now_ms() + 1);
     }

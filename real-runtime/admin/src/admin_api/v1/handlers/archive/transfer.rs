@@ -76,10 +76,10 @@ pub(in crate::admin_api::v1) async fn import(
 pub(in crate::admin_api::v1) async fn coverage(
     call: Call,
     (): (),
-    Json(ImportCoverageRequest { nodes, gaps }): Json<ImportCoverageRequest>,
+    Json(ImportCoverageRequest { nodes, gaps, is_foreign }): Json<ImportCoverageRequest>,
 ) -> Result<Json<()>, ApiError> {
     call.audit(json!({ "gaps": gaps.len() }));
-    let request = ImportCoverage(gaps);
+    let request = ImportCoverage { gaps, is_foreign };
     for node in nodes {
         let response = call.cluster().call_one(NodeId(node), &request, CALL_TIMEOUT).await;
         response.map_err(|error| ApiError::unavailable(format!("node {node}: {error}")))?;

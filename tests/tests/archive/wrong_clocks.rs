@@ -1,0 +1,50 @@
+//! A wrong clock at one node costs no reading, whatever the retention and the deletions are.
+
+use quorate_process::{Cluster, Stage, WallClock};
+use std::net::SocketAddr;
+use tests::installed::report_skipped;
+use tests::{Client, Workdir, binary_under_test, eventually, free_address, succeed, v5};
+
+const DAY_MS: i64 = 86_400_000;
+
+#[test]
+fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
+    if !WallClock::is_available() {
+        return report_skipped("libfaketime is not installed");
+    }
+    let (dir, addresses) = (Workdir::new(), [(); 3].map(|()| [free_address(), free_address()]));
+    let mut nodes = Cluster::new(&binary_under_test(), dir.root()).unwrap();
+    nodes.add_founders("lab", &addresses, "").unwrap();
+    let clock = nodes[0].add_clock().unwrap();
+    nodes.start_all().unwrap();
+    eventually(|| nodes.iter_mut().all(|node| node.stage().unwrap() >= Stage::Ready));
+    let admin = |node: usize, line: &str| {
+        succeed(&mut nodes[node].subcommand(&format!("{line} --config quorate.toml")))
+    };
+    let mut published = 0;
+    let mut publish_and_check = |address: SocketAddr| {
+        Client::when_available(address, &v5("sensor")).publish("lab/a", "1");
+        published += 1;
+        let export = admin(2, "export");
+        assert_eq!((export.stdout.lines().count() - 1, &*export.stderr), (published, ""));
+    };
+    admin(1, "archive add lab/#");
+
+    // The deletion reaches ten days into the future, and the first retention is set by the same clock.
+    clock.set_offset_ms(10 * DAY_MS).unwrap();
+    admin(0, "archive delete lab/# --yes");
+    publish_and_check(addresses[1][0]);
+    admin(0, "archive add lab/# --keep 7d --yes");
+    publish_and_check(addresses[1][0]);
+
+    clock.set_offset_ms(-10 * DAY_MS).unwrap();
+    let policy = || {
+        serde_json::from_str::<serde_json::Value>(&admin(1, "archive --json").stdout).unwrap()["policy"]
+            .take()
+    };
+    let started_ms = policy()["started_ms"].as_i64().unwrap();
+    eventually(|| policy()["retention_ms"].as_i64().unwrap() < started_ms - 9 * DAY_MS);
+    publish_and_check(addresses[0][0]);
+    clock.set_offset_ms(0).unwrap();
+    publish_and_check(addresses[0][0]);
+}
