@@ -16,6 +16,9 @@ use std::path::Path;
 const TOPIC_BYTES: usize = 256;
 /// One step of the scrub covers whole hours, until it has this many rows.
 const SCRUB_ROWS: i64 = 20_000;
+/// A scan yields the processor after this many rows. Despite its low priority, it would otherwise keep a core for
+/// its whole time slice, while the broker's thread waits.
+const YIELD_ROWS: u32 = 64;
 const LISTED_TOPICS_MAX: usize = 1_000;
 
 /// The rows of topic ?1 after the key (?2, ?3), and before the time ?4.
@@ -85,7 +88,12 @@ impl View {
     ) -> Result<(), ArchiveError> {
         let mut statement = self.connection.prepare_cached(ROWS)?;
         let (mut rows, mut last) = (statement.query([topic_id, after.0, after.1, until_ms])?, after);
+        let mut count = 0_u32;
         while let Some(columns) = rows.next()? {
+            count = count.wrapping_add(1);
+            if count.is_multiple_of(YIELD_ROWS) {
+                std::thread::yield_now();
+            }
             let row = Row::read(topic, columns)?;
             // A damaged tree could otherwise repeat the same page for ever.
             if std::mem::replace(&mut last, (row.arrived_ms, row.id)) >= (row.arrived_ms, row.id) {

@@ -10,11 +10,15 @@ use quorate_recorder::archive::{Store, cause};
 use quorate_recorder::export::{TimeRange, describe_utc};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// The time limit for the barrier of this node's own copy, before the others are asked.
 const OWN_TIMEOUT: Duration = Duration::from_secs(3);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(8);
 const PURGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a query waits for the copies to compare their gaps, for example after a restore.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Makes a holder's copy current for a query of this period.
@@ -91,6 +95,16 @@ pub(in crate::admin_api) struct Choice {
 /// # Errors
 /// If no copy responds.
 pub(in crate::admin_api) async fn choose(server: &Server, range: TimeRange) -> Result<Choice, String> {
+    let began = Instant::now();
+    loop {
+        match choose_now(server, range).await {
+            Ok(Choice { lack: Some(_), .. }) if began.elapsed() < REPAIR_TIMEOUT => sleep(RETRY_DELAY).await,
+            result => return result,
+        }
+    }
+}
+
+async fn choose_now(server: &Server, range: TimeRange) -> Result<Choice, String> {
     let (own, prepare) =
         (server.cluster.own_id(), Prepare { since_ms: range.since_ms, until_ms: range.until_ms });
     if let Ok(Some(Readiness { has_lack: false, open_ms: 0, .. })) = prepare.within(server, OWN_TIMEOUT).await
