@@ -11,10 +11,10 @@ use super::recorder::setup::{Discovery, is_refused};
 use super::saved_connection;
 use broker_core::{TopicFilter, TopicName};
 use clap::Args;
+use quorate_common::admin_types::archive::ArchiveStatus;
 use quorate_common::admin_types::v1::access::{
     AclTest, AclTestQuery, NewRule, RuleAccess, RuleAction, SettingsChanged, UserPage, UserPassword,
 };
-use quorate_common::admin_types::v1::archive::ArchiveStatus;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use quorate_node::auth::new_password;

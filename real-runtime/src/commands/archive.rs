@@ -7,7 +7,7 @@ use super::admin::render::{print_result, table};
 use super::backup::archive_import;
 use super::recorder::args::parse_keep;
 use clap::{Args, Subcommand};
-use quorate_common::admin_types::v1::archive::{
+use quorate_common::admin_types::archive::{
     ArchiveCopy, ArchiveFilter, ArchiveFilterName, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion,
     NewArchiveFilter,
 };
@@ -147,7 +147,7 @@ fn confirm_retention(
     }
     confirmation.ask(&format!(
         "delete any readings of {filter} that are older than {}, which is before {}",
-        duration::format(keep_s.into()),
+        describe_age(keep_s),
         describe_utc(cutoff_ms)
     ))
 }
@@ -175,9 +175,14 @@ fn describe_deletion(Deletion { filter, since_ms, until_ms, .. }: &Deletion) -> 
     format!("the readings of {filter}{since} until {until}")
 }
 
+/// Formats `365 d` without a further `0 h`.
+fn describe_age(seconds: u32) -> String {
+    let text = duration::format(seconds.into());
+    text.split(" 0 ").next().unwrap_or_default().to_owned()
+}
+
 pub(super) fn retention(keep_s: Option<u32>) -> String {
-    keep_s
-        .map_or_else(|| "for ever".to_owned(), |seconds| format!("for {}", duration::format(seconds.into())))
+    keep_s.map_or_else(|| "for ever".to_owned(), |seconds| format!("for {}", describe_age(seconds)))
 }
 
 fn describe(ArchiveStatus { policy, copies }: &ArchiveStatus) -> String {

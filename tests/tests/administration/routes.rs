@@ -86,6 +86,7 @@ fn state(node: SocketAddr) -> [Value; 7] {
 fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
     let nodes = start(1);
     let node = nodes.http_address(1);
+    nodes.succeed("archive --config 1.toml add kept");
     Client::connect(nodes.address(1), v3("offline").durable()).subscribe("kept");
     poll_until(|| get(node, "session?id=offline"), |session| session["offline_since_ms"].is_u64());
     let mut online = Client::connect(nodes.address(1), v3("online").durable());

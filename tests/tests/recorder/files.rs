@@ -44,6 +44,10 @@ fn rotations_under_load_put_each_reading_into_one_file() {
     for round in 0..3 {
         let readings = (0..READINGS).map(|number| qos1("lab/a", format!("{round} {number}")));
         sensor.publish_batches(500, readings).expect("accepted");
+        // On a busy host, the recorder could otherwise store nothing before the last rotation.
+        if round == 0 {
+            payloads_until(&dir, &format!("0 {}", READINGS - 1));
+        }
         dir.succeed(&format!("recorder r.db --rotate-to {round}.db"));
     }
     sensor.publish("lab/a", "end");

@@ -6,6 +6,7 @@
 //! The sender of a response may run another version. So every field has a default, unknown fields
 //! are accepted, and objects that the server only relays are wrapped in [`Verbatim`].
 
+pub mod archive;
 pub mod cluster;
 pub mod node;
 pub mod v1;

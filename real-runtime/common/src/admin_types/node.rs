@@ -1,6 +1,6 @@
 //! The admin API responses of a single node, before they are merged into cluster-wide responses.
 
-use super::v1::archive::CopyStatus;
+use super::archive::CopyStatus;
 use super::{Verbatim, none_if_invalid};
 use broker_core::internal::activity::TraceEntry;
 use broker_core::view::health::Health;

@@ -4,7 +4,7 @@ use super::Entry;
 use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
 use bytes::Bytes;
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 
 pub(super) const KEY: &str = "archive";
 

@@ -3,7 +3,7 @@
 use super::alert_tracker::Condition;
 use broker_core::MemoryPressure;
 use broker_core::view::health::Problem;
-use quorate_common::admin_types::v1::archive::CopyStatus;
+use quorate_common::admin_types::archive::CopyStatus;
 use std::net::SocketAddr;
 
 #[derive(Clone, Debug, Default)]

@@ -1,7 +1,7 @@
 //! The readings that a policy deletes, by retention or on request.
 
 use broker_core::{TopicFilter, TopicName};
-use quorate_common::admin_types::v1::archive::{ArchivePolicy, Deletion};
+use quorate_common::admin_types::archive::{ArchivePolicy, Deletion};
 use std::ops::Range;
 
 /// The start of 2001. An earlier time comes from a clock that was never set, and says nothing about the age.

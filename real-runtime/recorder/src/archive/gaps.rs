@@ -1,6 +1,6 @@
 //! The periods in which a copy may lack readings, and how they shrink when copies are merged.
 
-use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, GapReason};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason};
 
 /// Beyond this number, the two closest gaps become one.
 const GAPS_MAX: usize = 1_000;

@@ -5,7 +5,7 @@ use super::gaps;
 use super::row::{Row, RowPage, RowRange};
 use super::view::{self, View};
 use crate::export::{is_archive, scan_file};
-use quorate_common::admin_types::v1::archive::{ArchiveGap, GapReason, LATEST_MS};
+use quorate_common::admin_types::archive::{ArchiveGap, GapReason, LATEST_MS};
 use quorate_common::error::Failure;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::xxh64;

@@ -1,7 +1,7 @@
 //! The summary by which two copies find the hours in which they differ.
 
 use super::row::RowRange;
-use quorate_common::admin_types::v1::archive::ArchiveGap;
+use quorate_common::admin_types::archive::ArchiveGap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

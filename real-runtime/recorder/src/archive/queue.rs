@@ -6,7 +6,7 @@ use super::store::Store;
 use crate::record::Gap;
 use broker_core::internal::annotation::GAP_TOPIC;
 use broker_core::internal::archive::{ArchiveDelivery, BARRIER_TOPIC};
-use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy, GapReason};
+use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, GapReason};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

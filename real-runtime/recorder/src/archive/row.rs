@@ -5,7 +5,7 @@ use crate::record::to_json;
 use broker_core::internal::admin::Message;
 use bytes::Bytes;
 use bytestring::ByteString;
-use quorate_common::admin_types::v1::archive::LATEST_MS;
+use quorate_common::admin_types::archive::LATEST_MS;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh64::Xxh64;
 

@@ -8,7 +8,7 @@ use super::row::RowPage;
 use super::store::{Durability, Store};
 use super::view::{self, View, read_staged};
 use crate::export::with_suffix;
-use quorate_common::admin_types::v1::archive::GapReason;
+use quorate_common::admin_types::archive::GapReason;
 use rusqlite::Connection;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};

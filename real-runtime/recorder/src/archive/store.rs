@@ -11,7 +11,7 @@ use super::view::{self, read_staged};
 use crate::export::with_suffix;
 use crate::record::is_text;
 use bytestring::ByteString;
-use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, GapReason, Imported, LATEST_MS};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, Imported, LATEST_MS};
 use rusqlite::{Connection, OptionalExtension as _};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};

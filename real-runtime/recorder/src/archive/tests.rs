@@ -6,7 +6,7 @@ use broker_core::codec::QoS;
 use broker_core::ids::{Offset, PacketId, Position, ShardId};
 use broker_core::internal::admin::Message;
 use broker_core::internal::archive::ArchiveDelivery;
-use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy, Deletion, GapReason};
+use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, Deletion, GapReason};
 use std::fs;
 use std::path::Path;
 

@@ -6,7 +6,7 @@ use super::row::{Row, RowCursor, RowPage, RowRange};
 use super::schema::{self, COLUMNS};
 use super::store::{Durability, State, Store};
 use bytestring::ByteString;
-use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivedTopics};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivedTopics};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};

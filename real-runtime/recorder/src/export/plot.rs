@@ -5,7 +5,7 @@ use super::fields::{FieldColumns, walk};
 use super::time::TimeRange;
 use super::{payload, senml};
 use crate::archive::{ArchiveError, View};
-use quorate_common::admin_types::v1::archive::{GapReason, Plot, PlotPoint, PlotQuery};
+use quorate_common::admin_types::archive::{GapReason, Plot, PlotPoint, PlotQuery};
 use rusqlite::OptionalExtension as _;
 use std::borrow::Cow;
 use std::ops::ControlFlow;

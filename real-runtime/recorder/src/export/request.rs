@@ -4,7 +4,7 @@ use super::fields::Fields;
 use super::table::{Format, Layout};
 use super::time::{TimeRange, parse_zone};
 use broker_core::{TopicFilter, TopicName};
-use quorate_common::admin_types::v1::archive::{ExportFormat, ExportQuery};
+use quorate_common::admin_types::archive::{ExportFormat, ExportQuery};
 use quorate_common::error::Failure;
 use std::path::PathBuf;
 use std::time::SystemTime;

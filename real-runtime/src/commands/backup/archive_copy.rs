@@ -5,7 +5,7 @@ use super::disk_reserve;
 use super::progress::ProgressLine;
 use broker_core::ids::NodeId;
 use broker_core::internal::backup::Reader;
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_node::access::archive::policy_in;

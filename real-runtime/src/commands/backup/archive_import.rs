@@ -2,9 +2,7 @@
 
 use super::connection::{Connection, undecodable};
 use crate::commands::admin::api::Api;
-use quorate_common::admin_types::v1::archive::{
-    ArchiveStatus, ImportCoverageRequest, Imported, ImportedPage,
-};
+use quorate_common::admin_types::archive::{ArchiveStatus, ImportCoverageRequest, Imported, ImportedPage};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_recorder::archive::{ImportSource, RowPage};

@@ -6,7 +6,7 @@ use super::session::{SessionError, SudoPassword};
 use super::wait_until;
 use crate::commands::output::print_line;
 use quorate_common::address::{Address, Host};
-use quorate_common::admin_types::v1::archive::ArchiveStatus;
+use quorate_common::admin_types::archive::ArchiveStatus;
 use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
 use serde::Deserialize;

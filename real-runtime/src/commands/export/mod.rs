@@ -4,7 +4,7 @@ mod download;
 
 use super::node_selector::{self, ConnectionOptions};
 use clap::{Args, ValueEnum};
-use quorate_common::admin_types::v1::archive::{ExportFormat, ExportQuery, ReadingSelection};
+use quorate_common::admin_types::archive::{ExportFormat, ExportQuery, ReadingSelection};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_recorder::export::{self, Request};

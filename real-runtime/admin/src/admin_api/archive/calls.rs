@@ -7,7 +7,7 @@ use super::routing::Prepare;
 use crate::admin_api::state::Server;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_common::admin_types::v1::archive::{ArchiveGap, CopyStatus, Imported};
+use quorate_common::admin_types::archive::{ArchiveGap, CopyStatus, Imported};
 use quorate_node::node::member_calls::MemberCall;
 use quorate_recorder::archive::{ArchiveError, Digest, Inventory, RowPage, RowRange, Store};
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::admin::{AdminError, Command};
 use broker_core::internal::archive::session_name;
 use broker_core::membership::{Member, MemberState};
-use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy, CopyStatus};
+use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, CopyStatus};
 use quorate_node::access::archive;
 use quorate_node::node::Node;
 use quorate_recorder::archive::PLAUSIBLE_FROM_MS;

@@ -3,7 +3,7 @@
 use super::now_ms;
 use crate::admin_api::archive_state::copy::{CopyState, Location};
 use crate::admin_api::state::Server;
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_node::simulation;
 use quorate_node::storage::file_disk::sync_ancestors;
 use quorate_node::util::tasks::{spawn_background, spawn_blocking};

@@ -2,7 +2,7 @@
 
 use super::{TICK, barrier, holders, now_ms};
 use crate::admin_api::state::Server;
-use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, CopyStatus, GapReason};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, CopyStatus, GapReason};
 use quorate_common::duration;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
@@ -143,7 +143,7 @@ fn days_left(policy: &ArchivePolicy, summary: &Summary, budget_bytes: u64, now_m
 #[cfg(test)]
 mod tests {
     use super::{ArchivePolicy, DAY_MS, Summary, days_left};
-    use quorate_common::admin_types::v1::archive::ArchiveFilter;
+    use quorate_common::admin_types::archive::ArchiveFilter;
 
     #[test]
     fn days_left_follow_the_last_day_unless_retention_bounds_the_size() {

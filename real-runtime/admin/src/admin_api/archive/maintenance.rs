@@ -2,7 +2,7 @@
 
 use super::{TICK, barrier};
 use crate::admin_api::state::Server;
-use quorate_common::admin_types::v1::archive::{ArchivePolicy, GapReason};
+use quorate_common::admin_types::archive::{ArchivePolicy, GapReason};
 use quorate_recorder::archive::{Store, Summary, damaged_path};
 use std::fs;
 use std::io::ErrorKind;

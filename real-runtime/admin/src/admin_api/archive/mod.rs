@@ -24,7 +24,7 @@ use super::archive_state::copy::ArchiveFile;
 use super::state::Server;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use quorate_node::access::archive;
 use quorate_node::production::ProductionNode;

@@ -9,7 +9,7 @@ use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::ids::NodeId;
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
-use quorate_common::admin_types::v1::archive::{
+use quorate_common::admin_types::archive::{
     ArchivedTopicsQuery, ExportQuery, LATEST_MS, PlotQuery, ReadingSelection,
 };
 use quorate_node::simulation;

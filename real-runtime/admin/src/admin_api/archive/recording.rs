@@ -10,7 +10,7 @@ use broker_core::ids::{Incarnation, PacketId, ShardId};
 use broker_core::internal::annotation::RECORDING_ID;
 use broker_core::internal::archive::{ArchiveDelivery, BARRIER_TOPIC};
 use futures_util::future::{Either, select};
-use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy};
+use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy};
 use quorate_node::mqtt_client::subscribe_packet;
 use quorate_node::node::archive_connection::{ArchiveConnection, Received};
 use quorate_node::production::ProductionNet;

@@ -4,7 +4,7 @@ use super::calls::{FetchInventory, FetchRows, decode_page};
 use super::{TICK, holders, now_ms};
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
-use quorate_common::admin_types::v1::archive::{ArchiveGap, ArchivePolicy, GapReason, LATEST_MS};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, LATEST_MS};
 use quorate_recorder::archive::{Digest, HOUR_MS, Inventory, RowPage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

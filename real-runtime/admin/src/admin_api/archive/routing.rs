@@ -5,7 +5,7 @@ use super::health::is_unresolved;
 use super::maintenance::await_deletions;
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
-use quorate_common::admin_types::v1::archive::{ArchiveGap, GapReason};
+use quorate_common::admin_types::archive::{ArchiveGap, GapReason};
 use quorate_recorder::archive::{Store, cause};
 use quorate_recorder::export::{TimeRange, describe_utc};
 use serde::{Deserialize, Serialize};

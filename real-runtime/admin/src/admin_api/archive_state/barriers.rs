@@ -1,7 +1,7 @@
 //! The connection that feeds this node's copy, and the barriers that it has passed.
 
 use broker_core::ids::{Incarnation, ShardId};
-use quorate_common::admin_types::v1::archive::{ArchiveFilter, ArchivePolicy};
+use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

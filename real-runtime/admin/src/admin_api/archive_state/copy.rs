@@ -1,6 +1,6 @@
 //! The place, the budget and the state of this node's file.
 
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use quorate_node::os::host_stats::HostStats;
 use quorate_node::util::tasks::spawn_blocking;

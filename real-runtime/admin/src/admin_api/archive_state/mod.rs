@@ -6,7 +6,7 @@ pub(super) mod queries;
 
 use broker_core::ids::NodeId;
 use futures_util::future::select;
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use std::cell::RefCell;
 use std::pin::pin;

@@ -5,7 +5,7 @@ use crate::admin_api::response::{Body, respond, with_headers};
 use bytes::Bytes;
 use hyper::header::{HeaderValue, TRAILER};
 use hyper::{Response, StatusCode};
-use quorate_common::admin_types::v1::archive::WARNINGS_TRAILER;
+use quorate_common::admin_types::archive::WARNINGS_TRAILER;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;

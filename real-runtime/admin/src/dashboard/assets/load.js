@@ -29,6 +29,7 @@ const FACTS = [
   { name: "Memory", read: report => bytes(report.memory_bytes) },
   { name: "Disk free", read: report => bytes(report.disk_free_bytes) },
   { name: "Uptime", read: report => duration(report.uptime_s) },
+  { name: "Version", read: report => report.commit ?? report.version },
 ];
 const UNEVEN = 1.5; // times the even share
 const isUneven = (value, share, { tolerance }) => share > 0 && value > share * UNEVEN && value - share > tolerance;

@@ -2,7 +2,6 @@
 //! comments become the descriptions in the OpenAPI document.
 
 pub mod access;
-pub mod archive;
 pub mod balancing;
 pub mod bridges;
 pub mod clients;

@@ -11,7 +11,7 @@ use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
 use futures_util::future::try_join_all;
 use quorate_admin::admin_api::client::Client;
-use quorate_common::admin_types::v1::archive::{ArchiveStatus, CopyStatus, Plot};
+use quorate_common::admin_types::archive::{ArchiveStatus, CopyStatus, Plot};
 use quorate_common::error::Failure;
 use quorate_loadgen::meter::Meter;
 use quorate_loadgen::proc_stats::{self, host_description};

@@ -7,7 +7,7 @@ pub(in crate::admin_api::v1) mod transfer;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use hyper::StatusCode;
-use quorate_common::admin_types::v1::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use std::rc::Rc;
 
 /// Fails if the cluster cannot keep an archive.

@@ -8,10 +8,10 @@ use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::access::commit::{commit, parse_filter};
 use broker_core::internal::archive::can_record;
-use quorate_common::admin_types::v1::access::SettingsChanged;
-use quorate_common::admin_types::v1::archive::{
+use quorate_common::admin_types::archive::{
     ArchiveCopy, ArchiveFilter, ArchiveFilterName, ArchivePolicy, ArchiveStatus, Deletion, NewArchiveFilter,
 };
+use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_node::access::archive;
 use quorate_node::node::Node;
 use serde_json::json;

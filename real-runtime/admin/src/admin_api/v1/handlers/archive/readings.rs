@@ -16,11 +16,11 @@ use hyper::StatusCode;
 use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use quorate_common::admin_types::to_json;
-use quorate_common::admin_types::v1::archive::{
+use quorate_common::admin_types::archive::{
     ArchivedTopics, ArchivedTopicsQuery, ExportFormat, ExportQuery, Plot, PlotQuery, ReadingSelection,
     WARNINGS_TRAILER,
 };
+use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
 use serde::de::DeserializeOwned;
 use std::io;

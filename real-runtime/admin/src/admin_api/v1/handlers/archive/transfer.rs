@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
-use quorate_common::admin_types::v1::archive::{ImportCoverageRequest, ImportedPage};
+use quorate_common::admin_types::archive::{ImportCoverageRequest, ImportedPage};
 use quorate_node::util::tasks::spawn_blocking;
 use quorate_recorder::archive::{RowPage, RowRange};
 use quorate_recorder::export::TimeRange;
