@@ -17,14 +17,17 @@ mod database;
 mod driver;
 pub mod export;
 mod failover;
+mod import;
 mod lenient_publish;
 mod login;
 mod record;
 mod redelivery;
 mod session;
+mod sqlite_files;
 mod status;
 mod writer;
 
 pub use database::{Database, DatabaseError, copy_database, give_to_owner, last_message_id, rotate_database};
 pub use driver::{RecorderOptions, run_recorder};
+pub use import::ImportSource;
 pub use login::{Access, BrokerUrl, Login};

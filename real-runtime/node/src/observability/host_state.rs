@@ -1,6 +1,6 @@
 //! The facts about a node's host that the core does not know, and their consequences for the node's health.
 
-use super::alert_tracker::Condition;
+use super::alert_condition::Condition;
 use broker_core::MemoryPressure;
 use broker_core::view::health::Problem;
 use quorate_common::admin_types::archive::CopyStatus;

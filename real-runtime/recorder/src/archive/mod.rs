@@ -3,10 +3,10 @@
 //! A [`Store`] writes the file, and any number of [`View`]s read it. Both block, and know nothing of the cluster.
 //! The same format serves as a node's copy, as its backup, and as a download.
 
+mod download;
 mod error;
 mod exclusions;
 mod gaps;
-mod import;
 mod inventory;
 mod purge;
 mod queue;
@@ -14,6 +14,7 @@ mod row;
 mod salvage;
 mod sample;
 pub(crate) mod schema;
+mod state;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,6 @@ mod view;
 pub use error::ArchiveError;
 pub use exclusions::PLAUSIBLE_FROM_MS;
 pub use gaps::cause;
-pub use import::ImportSource;
 pub use inventory::{Digest, HOUR_MS, Inventory};
 pub use queue::QueueEvent;
 pub use row::{Row, RowCursor, RowPage, RowRange};

@@ -2,12 +2,12 @@
 
 use super::error::ArchiveError;
 use super::row::Row;
+use super::state::QueueState;
 use super::store::Store;
 use crate::record::Gap;
 use broker_core::internal::annotation::GAP_TOPIC;
 use broker_core::internal::archive::{ArchiveDelivery, BARRIER_TOPIC};
-use quorate_common::admin_types::archive::{ArchiveFilter, ArchivePolicy, GapReason};
-use serde::{Deserialize, Serialize};
+use quorate_common::admin_types::archive::{ArchiveFilter, GapReason};
 use std::collections::BTreeMap;
 
 /// The staged rows are merged at this size.
@@ -31,38 +31,6 @@ pub enum QueueEvent {
     Delivery(Box<ArchiveDelivery>),
     /// The copy has passed a barrier that began at this time.
     Synced(i64),
-}
-
-/// The knowledge of a file about the queue that feeds it.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct QueueState {
-    /// The session whose subscriptions and positions follow. `None` until it has subscribed.
-    session: Option<u64>,
-    /// For each filter, the time of its request and the time of the subscription.
-    subscriptions: BTreeMap<String, (i64, i64)>,
-    /// The next position of each shard's queue.
-    positions: BTreeMap<u16, u64>,
-    /// The arrival of the last reading, while readings exceed the budget.
-    discarded_ms: Option<i64>,
-    #[serde(skip)]
-    attached: u64,
-}
-
-impl QueueState {
-    pub(super) fn is_discarding(&self) -> bool {
-        self.discarded_ms.is_some()
-    }
-
-    /// The time of the subscription to each filter of `policy` that has one.
-    pub(super) fn subscribed_ms(&self, policy: &ArchivePolicy) -> BTreeMap<String, i64> {
-        policy.filters.iter().filter_map(|it| Some((it.filter.clone(), self.subscribed_at(it)?))).collect()
-    }
-
-    fn subscribed_at(&self, filter: &ArchiveFilter) -> Option<i64> {
-        let (added_ms, at_ms) = self.subscriptions.get(&filter.filter)?;
-        (*added_ms == filter.added_ms).then_some(*at_ms)
-    }
 }
 
 impl Store {

@@ -74,7 +74,7 @@ impl Row {
     }
 
     /// The approximate size in memory.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         size_of::<Row>()
             + self.topic.len()
             + self.payload.len()
@@ -117,7 +117,7 @@ pub struct RowPage {
 
 impl RowPage {
     /// The size at which a page ends.
-    pub(super) const BYTES: usize = 1 << 20;
+    pub(crate) const BYTES: usize = 1 << 20;
 
     /// The page in postcard.
     pub fn encode(&self) -> Vec<u8> {

@@ -7,7 +7,7 @@ use super::inventory::HOUR_MS;
 use super::row::RowPage;
 use super::store::{Durability, Store};
 use super::view::{self, View, read_staged};
-use crate::export::with_suffix;
+use crate::sqlite_files::with_suffix;
 use quorate_common::admin_types::archive::GapReason;
 use rusqlite::Connection;
 use std::ops::ControlFlow;

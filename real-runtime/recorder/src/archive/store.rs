@@ -4,16 +4,15 @@ use super::error::ArchiveError;
 use super::exclusions::{self, Exclusions};
 use super::gaps;
 use super::inventory::{Digest, HOUR_MS, Inventory};
-use super::queue::QueueState;
 use super::row::Row;
 use super::schema;
+use super::state::State;
 use super::view::{self, read_staged};
-use crate::export::with_suffix;
 use crate::record::is_text;
+use crate::sqlite_files::with_suffix;
 use bytestring::ByteString;
 use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, Imported, LATEST_MS};
 use rusqlite::{Connection, OptionalExtension as _};
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
@@ -45,19 +44,6 @@ pub enum Durability {
     Backup,
     /// A download, which is discarded after a failure.
     Temporary,
-}
-
-/// The content of the table `state`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct State {
-    /// The ID of the data set, unless the file has only a selection.
-    pub(super) data_set: Option<String>,
-    /// The time before the last barrier, or 0.
-    pub(super) synced_ms: i64,
-    /// The hashes of the deletions that have been carried out.
-    pub(super) deleted: Vec<u64>,
-    pub(super) queue: QueueState,
 }
 
 /// The figures of a copy.

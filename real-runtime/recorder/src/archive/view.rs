@@ -4,9 +4,9 @@ use super::error::ArchiveError;
 use super::inventory::{Digest, HOUR_MS};
 use super::row::{Row, RowCursor, RowPage, RowRange};
 use super::schema::{self, COLUMNS};
-use super::store::{Durability, State, Store};
+use super::state::State;
 use bytestring::ByteString;
-use quorate_common::admin_types::archive::{ArchiveGap, ArchivedTopics};
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivedTopics, GapReason, LATEST_MS};
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _};
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
@@ -164,30 +164,18 @@ impl View {
         }
     }
 
-    /// Writes the selected rows and the gaps of `range` to a new file.
-    ///
-    /// # Errors
-    /// If a file cannot be used, the new one would exceed `bytes_max`, or `is_wanted` has become false.
-    pub fn copy_to(
-        &self,
-        path: &Path,
-        mut range: RowRange,
-        is_selected: &dyn Fn(&str) -> bool,
-        (bytes_max, is_wanted): (u64, &dyn Fn() -> bool),
-    ) -> Result<(), ArchiveError> {
-        let mut copy = Store::open(path, Durability::Temporary)?;
-        copy.set_budget(bytes_max);
-        copy.gaps = self.gaps()?;
-        copy.gaps.retain(|gap| gap.overlap_ms(range.since_ms, range.until_ms) > 0);
-        while is_wanted() {
-            let RowPage { rows, next } = self.page(&range, is_selected)?;
-            copy.insert(&rows, false)?;
-            range.after = next;
-            if range.after.is_none() {
-                return Ok(());
-            }
-        }
-        Err(ArchiveError::Other("the client has gone".to_owned()))
+    /// The rows that have not been merged yet.
+    pub(crate) fn staged(&self) -> Result<Vec<Row>, ArchiveError> {
+        let mut rows = Vec::new();
+        read_staged(&self.connection, &mut rows).map(|()| rows)
+    }
+
+    /// If the file is a whole copy: the ID of its data set, and the periods that it lacks.
+    pub(crate) fn coverage(&self) -> Result<Option<(String, Vec<ArchiveGap>)>, ArchiveError> {
+        let (state, mut gaps) = (state(&self.connection)?, self.gaps()?);
+        gaps.push(super::gaps::open(state.synced_ms, LATEST_MS, GapReason::Restored));
+        gaps.iter_mut().for_each(|gap| gap.is_final = true);
+        Ok(state.data_set.map(|id| (id, gaps)))
     }
 }
 

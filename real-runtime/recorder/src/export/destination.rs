@@ -1,6 +1,6 @@
 //! The file or stream that receives an export. It is never part of a database.
 
-use super::reader::with_suffix;
+use crate::sqlite_files::with_suffix;
 use quorate_common::error::Failure;
 use std::fmt;
 use std::fs::{self, File, Metadata};

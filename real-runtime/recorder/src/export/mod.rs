@@ -36,7 +36,6 @@ mod warnings;
 
 pub use fields::Fields;
 pub use plot::plot;
-pub(crate) use reader::with_suffix;
 pub use request::Request;
 pub use sample::create_sample;
 pub use table::{Format, Layout};

@@ -10,6 +10,7 @@
 use super::error::ExportError;
 use crate::database::check_has_log;
 use crate::database::schema::{self, Content, SchemaError};
+use crate::sqlite_files::with_suffix;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
@@ -157,11 +158,4 @@ fn idle_state(path: &Path) -> io::Result<Option<IdleState>> {
         return Ok(None);
     }
     Ok(Some(IdleState { database: state(fs::metadata(path)?)?, wal: wal.filter(|(len, _)| *len > 0) }))
-}
-
-/// The path of one of SQLite's files beside `database`.
-pub(crate) fn with_suffix(database: &Path, suffix: &str) -> PathBuf {
-    let mut path = database.as_os_str().to_owned();
-    path.push(suffix);
-    path.into()
 }

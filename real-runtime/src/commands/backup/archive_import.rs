@@ -5,7 +5,8 @@ use crate::commands::admin::api::Api;
 use quorate_common::admin_types::archive::{ArchiveStatus, ImportCoverageRequest, Imported, ImportedPage};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
-use quorate_recorder::archive::{ImportSource, RowPage};
+use quorate_recorder::ImportSource;
+use quorate_recorder::archive::RowPage;
 use serde::Serialize;
 use std::path::Path;
 

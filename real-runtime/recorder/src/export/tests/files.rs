@@ -2,9 +2,9 @@
 
 use super::Fixture;
 use crate::export::error::ExportError;
-use crate::export::reader::with_suffix;
 use crate::export::scan::ROWS_MAX;
 use crate::export::{Export, run};
+use crate::sqlite_files::with_suffix;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;

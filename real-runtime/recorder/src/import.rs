@@ -1,11 +1,8 @@
 //! Reads a recorder's database or an archive's file, for an import.
 
-use super::error::ArchiveError;
-use super::gaps;
-use super::row::{Row, RowPage, RowRange};
-use super::view::{self, View};
+use crate::archive::{ArchiveError, Row, RowPage, RowRange, View};
 use crate::export::{is_archive, scan_file};
-use quorate_common::admin_types::archive::{ArchiveGap, GapReason, LATEST_MS};
+use quorate_common::admin_types::archive::{ArchiveGap, LATEST_MS};
 use quorate_common::error::Failure;
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::xxh64;
@@ -37,9 +34,8 @@ impl ImportSource {
         send: &mut dyn FnMut(Vec<Row>) -> Result<(), Failure>,
     ) -> Result<Vec<String>, Failure> {
         let Some(view) = &self.archive else { return self.read_recorded(send) };
-        let (mut range, mut staged) = (RowRange::ALL, Vec::new());
-        view::read_staged(&view.connection, &mut staged).map_err(|error| failure(&self.path, &error))?;
-        send(staged)?;
+        let mut range = RowRange::ALL;
+        send(view.staged().map_err(|error| failure(&self.path, &error))?)?;
         loop {
             let RowPage { rows, next } =
                 view.page(&range, &|_| true).map_err(|error| failure(&self.path, &error))?;
@@ -57,11 +53,7 @@ impl ImportSource {
     /// If the file is unreadable.
     pub fn coverage(&self) -> Result<Option<(String, Vec<ArchiveGap>)>, Failure> {
         let Some(view) = &self.archive else { return Ok(None) };
-        let read = view::state(&view.connection).and_then(|state| Ok((state, view.gaps()?)));
-        let (state, mut gaps) = read.map_err(|error| failure(&self.path, &error))?;
-        gaps.push(gaps::open(state.synced_ms, LATEST_MS, GapReason::Restored));
-        gaps.iter_mut().for_each(|gap| gap.is_final = true);
-        Ok(state.data_set.map(|id| (id, gaps)))
+        view.coverage().map_err(|error| failure(&self.path, &error))
     }
 
     fn read_recorded(
