@@ -10,7 +10,18 @@ import subprocess
 import urllib.request
 from pathlib import Path
 
-from machines import as_root, boot, commands, interrupt_each_step, query, refuse, report, state, succeed, wait_until
+from machines import (
+    as_root,
+    boot,
+    commands,
+    interrupt_each_step,
+    query,
+    refuse,
+    report,
+    state,
+    succeed,
+    wait_until,
+)
 
 PASSWORD = "--sudo-password-file ../sudo-password"
 DEPLOY = f"quorate deploy lab lab-1 lab-2 lab-3 --yes {PASSWORD}"
@@ -116,6 +127,13 @@ def check_existing_cluster() -> None:
 
     boot(3, 4)
     refuse(DEPLOY, "quorate replace-host lab lab-3", *HOSTS)
+    refuse(f"faketime -f +2h quorate replace-host lab lab-3 --yes {PASSWORD}", "behind this computer's", 3)
+    refuse(f"quorate replace-host lab lab-3 wrong-key --yes {PASSWORD}", "Permission denied", 3)
+    as_root(3, "systemd-run -q --unit busy systemd-socket-activate --listen 0.0.0.0:7001 --accept true")
+    refuse(f"quorate replace-host lab lab-3 --yes {PASSWORD}", "already in use", 3)
+    as_root(3, "systemctl stop busy; mkdir -p /var/lib/quorate/node-3/x")
+    refuse(f"quorate replace-host lab lab-3 --yes {PASSWORD}", "has the data of a node", 3)
+    as_root(3, "rm -r /var/lib/quorate")
     succeed(f"quorate replace-host lab lab-3 behind-jump --yes {PASSWORD}")
     assert "192.0.2.3" not in Path("lab/connection.toml").read_text()
     report("a host behind a jump host has replaced lab-3")

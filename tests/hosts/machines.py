@@ -54,7 +54,9 @@ def state(host: int) -> str:
 
 def commands(page: str, *headings: str) -> list[str]:
     """The example commands in some sections of the manual."""
-    sections = [part for part in (TOP / "docs" / page).read_text().split("\n## ") if part.startswith(headings)]
+    sections = [
+        part for part in (TOP / "docs" / page).read_text().split("\n## ") if part.startswith(headings)
+    ]
     return re.findall(r"^\$ ((?:.*\\\n)*.*)", "\n".join(sections), re.MULTILINE)
 
 
@@ -80,7 +82,7 @@ def wait_until(goal: str, is_reached: Callable[[], object], seconds: float = 120
 
 
 def refuse(line: str, message: str, *hosts: int) -> None:
-    """Checks that a command fails with the message, and changes nothing on the hosts or on the workstation."""
+    """Checks that a command fails with the message, and changes nothing, here or on the hosts."""
 
     def snapshot() -> object:
         return [state(host) for host in hosts], sorted(Path().rglob("*"))

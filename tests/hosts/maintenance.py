@@ -10,7 +10,20 @@ import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
-from machines import TOP, as_root, boot, commands, destroy, interrupt_each_step, query, refuse, report, run, succeed, wait_until
+from machines import (
+    TOP,
+    as_root,
+    boot,
+    commands,
+    destroy,
+    interrupt_each_step,
+    query,
+    refuse,
+    report,
+    run,
+    succeed,
+    wait_until,
+)
 
 SENSORS = 20
 HOSTS = (1, 2, 3)
@@ -68,7 +81,9 @@ def main() -> None:
     install_by_hand(os.environ["RELEASED"] + "/quorate")
     recorder = subprocess.Popen(shlex.split("quorate recorder old.db"), stderr=subprocess.DEVNULL)
     arguments = ["users-passwords.csv", "lab/certs/ca.crt", "sent.json", *(f"{it}:8883" for it in ADDRESSES)]
-    fleet = subprocess.Popen(["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL)
+    fleet = subprocess.Popen(
+        ["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL
+    )
     wait_until("the sensors send", lambda: recorded_since("1d") > SENSORS)
     upgrade()
 
@@ -96,10 +111,14 @@ def main() -> None:
     report(succeed(f"env SSL_CERT_FILE=lab/certs/ca.crt {check}").strip())
 
     shutil.rmtree("lab")
-    subprocess.run(["bash", "-ec", "\n".join(commands("reference/deploy.md", "A lost directory"))], check=True)
+    subprocess.run(
+        ["bash", "-ec", "\n".join(commands("reference/deploy.md", "A lost directory"))], check=True
+    )
     interrupt_each_step("quorate add-host lab lab-4 --yes")
     members = query("members")
-    assert [member["node"] for member in members["members"]] == [2, 3, 4, 5] and not members["faults"], members
+    assert [member["node"] for member in members["members"]] == [2, 3, 4, 5] and not members["faults"], (
+        members
+    )
 
 
 if __name__ == "__main__":

@@ -26,7 +26,8 @@ def main(passwords: str, result: str, *urls: str) -> None:
     for name, count in measured.items():
         found = set(first.loc[first["topic"] == f"lab/{name}/reading", "seq"])
         if count == 0 or found != set(range(1, count + 1)):
-            sys.exit(f"{name} has measured {count} readings, and lacks {sorted(set(range(1, count + 1)) - found)}")
+            missing = sorted(set(range(1, count + 1)) - found)
+            sys.exit(f"{name} has measured {count} readings, and lacks {missing}")
     total = sum(measured.values())
     print(f"{len(urls)} identical exports: {len(measured)} sensors, {total} readings, none missing", end="")
     print(f", {len(first) - total} resent")
