@@ -11,6 +11,7 @@ use quorate_common::admin_types::archive::{
     ArchiveCopy, ArchiveFilter, ArchiveFilterName, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion,
     NewArchiveFilter,
 };
+use quorate_common::admin_types::cluster::Cluster;
 use quorate_common::duration;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
@@ -138,7 +139,9 @@ fn confirm_retention(
     };
     let is_unchanged =
         |it: &ArchiveFilter| it.filter == filter && it.keep_s.is_some_and(|old_s| old_s <= keep_s);
-    let cutoff_ms = clock::wall().as_millis() as i64 - i64::from(keep_s) * 1_000;
+    // The node's clock decides, and may be ahead of this computer's.
+    let now_ms = api.get::<Cluster>("/cluster")?.time_ms.max(clock::wall().as_millis());
+    let cutoff_ms = now_ms as i64 - i64::from(keep_s) * 1_000;
     let mut statuses = copies.iter().flat_map(|copy| &copy.status);
     // The readings that a copy has just received have no hour yet.
     let has_older = statuses.any(|it| it.readings > 0 && it.first_ms.or(policy.started_ms) < Some(cutoff_ms));

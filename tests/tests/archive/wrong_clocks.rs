@@ -3,7 +3,7 @@
 use quorate_process::{Cluster, Stage, WallClock};
 use std::net::SocketAddr;
 use tests::installed::report_skipped;
-use tests::{Client, Workdir, binary_under_test, eventually, free_address, succeed, v5};
+use tests::{Client, Workdir, binary_under_test, eventually, free_address, run, succeed, v5};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -34,6 +34,8 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     clock.set_offset_ms(10 * DAY_MS).unwrap();
     admin(0, "archive delete lab/# --yes");
     publish_and_check(addresses[1][0]);
+    let from_elsewhere = "archive add lab/# --keep 7d --config ../node-1/quorate.toml";
+    run(&mut nodes[1].subcommand(from_elsewhere)).assert_error(2, "--yes");
     admin(0, "archive add lab/# --keep 7d --yes");
     publish_and_check(addresses[1][0]);
 
