@@ -34,8 +34,8 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     clock.set_offset_ms(10 * DAY_MS).unwrap();
     admin(0, "archive delete lab/# --yes");
     publish_and_check(addresses[1][0]);
-    let from_elsewhere = "archive add lab/# --keep 7d --config ../node-1/quorate.toml";
-    run(&mut nodes[1].subcommand(from_elsewhere)).assert_error(2, "--yes");
+    let mut with_right_clock = nodes.subcommand("archive add lab/# --keep 7d --config quorate.toml");
+    run(with_right_clock.current_dir(nodes[0].dir())).assert_error(2, "--yes");
     admin(0, "archive add lab/# --keep 7d --yes");
     publish_and_check(addresses[1][0]);
 

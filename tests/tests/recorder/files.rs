@@ -44,9 +44,9 @@ fn rotations_under_load_put_each_reading_into_one_file() {
     for round in 0..3 {
         let readings = (0..READINGS).map(|number| qos1("lab/a", format!("{round} {number}")));
         sensor.publish_batches(500, readings).expect("accepted");
-        // On a busy host, the recorder could otherwise store nothing before the last rotation.
+        // A rotation leaves staged readings in place, so at least some must have been merged.
         if round == 0 {
-            payloads_until(&dir, &format!("0 {}", READINGS - 1));
+            eventually(|| column::<i64>(&dir, "SELECT count(*) FROM messages") != [0]);
         }
         dir.succeed(&format!("recorder r.db --rotate-to {round}.db"));
     }
