@@ -54,10 +54,11 @@ fn the_rules_bans_and_passwords_of_mqtt_apply_at_every_node() {
         assert_eq!(get("/topics", ALICE).json()["topics"], serde_json::json!(["lab/alice/a"]));
         assert_eq!(get("/plot?topic=lab/alice/a&field=", ALICE).json()["points"][0]["max"], 21.0);
         assert_eq!(get("/plot?topic=lab/alice/secret&field=", ALICE).status(), 403);
+        assert_eq!(get("/gaps", ALICE).json()["gaps"], serde_json::json!([]));
         assert_eq!(get("", ALICE).status(), 401, "a user gains no other route");
         for login in ["", "Authorization: Bearer monitor-0123456789abcdef\r\n"] {
-            let paths = ["/topics", "/readings", "/database", "/plot?topic=lab/inbox"];
-            assert_eq!(paths.map(|path| get(path, login).status()), [401; 4]);
+            let paths = ["/topics", "/readings", "/database", "/gaps", "/plot?topic=lab/inbox"];
+            assert_eq!(paths.map(|path| get(path, login).status()), [401; 5]);
         }
     }
     nodes.succeed("bans --config 4.toml add --user alice --yes");

@@ -38,12 +38,19 @@ fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
     verify().assert_success();
 
     // The second target has begun a data set of its own.
-    for target in [Cluster::builder(3).shards(2).start(), start(3, "")] {
+    let config = "monitoring.listen = ['{http}']";
+    for target in [Cluster::builder(3).shards(2).config(config).start(), start(3, config)] {
         target.succeed(&format!("restore --config 2.toml {}", files("backup")[1].display()));
         publish(&target, 3, 211..215, 1);
         let export = target.run("export --config 1.toml --format jsonl --raw").assert_success();
         assert_eq!(numbers(&export.stdout), Vec::from_iter((0..215).filter(|number| number % 7 != 0)));
         assert!(export.stderr.contains("restored"), "the time since the backup is a gap: {}", export.stderr);
+        let gaps = |query: &str| {
+            let path = format!("/api/v1/archive/gaps?{query}");
+            http::request(target.http_address(1), "GET", &path, "", "").json()["gaps"].to_string()
+        };
+        assert!(gaps("").contains("restored") && gaps("since=1d").contains("restored"), "{}", gaps(""));
+        assert_eq!(gaps("until=1d"), "[]");
     }
 }
 

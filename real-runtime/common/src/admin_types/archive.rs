@@ -273,6 +273,23 @@ pub struct PlotPoint {
     pub count: u64,
 }
 
+/// The request for the gaps of a period.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ArchiveGapsQuery {
+    /// The start, as for an export.
+    pub since: Option<String>,
+    /// The end, which is excluded.
+    pub until: Option<String>,
+}
+
+/// The parts of a period whose readings can be missing.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ArchiveGaps {
+    /// The gaps that overlap the period, sorted by time.
+    pub gaps: Vec<ArchiveGap>,
+}
+
 /// The request for the archived topics.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]

@@ -130,6 +130,16 @@ impl View {
         gaps(&self.connection)
     }
 
+    /// The gaps that a reader of the period from `since_ms` to `until_ms` is told of.
+    ///
+    /// # Errors
+    /// If the file is unreadable.
+    pub fn gaps_between(&self, since_ms: i64, until_ms: i64) -> Result<Vec<ArchiveGap>, ArchiveError> {
+        let mut gaps = self.gaps()?;
+        gaps.retain(|gap| gap.reason != GapReason::Starting && gap.overlap_ms(since_ms, until_ms) > 0);
+        Ok(gaps)
+    }
+
     /// Verifies the rows of some hours from `first_hour` on, and returns the next hour unless these were the last.
     ///
     /// # Errors

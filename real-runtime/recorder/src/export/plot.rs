@@ -5,7 +5,7 @@ use super::fields::{FieldColumns, walk};
 use super::time::TimeRange;
 use super::{payload, senml};
 use crate::archive::{ArchiveError, View};
-use quorate_common::admin_types::archive::{GapReason, Plot, PlotPoint, PlotQuery};
+use quorate_common::admin_types::archive::{Plot, PlotPoint, PlotQuery};
 use rusqlite::OptionalExtension as _;
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -39,8 +39,7 @@ pub fn plot(
     let steps = i64::from(query.steps.unwrap_or(STEPS_DEFAULT).clamp(1, STEPS_MAX));
     let mut plot =
         Plot { since_ms, until_ms, step_ms: (until_ms - since_ms + steps - 1) / steps, ..Plot::default() };
-    plot.gaps = view.gaps()?;
-    plot.gaps.retain(|gap| gap.reason != GapReason::Starting && gap.overlap_ms(since_ms, range.until_ms) > 0);
+    plot.gaps = view.gaps_between(since_ms, range.until_ms)?;
 
     let mut latest = view.connection.prepare(
         "SELECT payload FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?

@@ -10,7 +10,7 @@ use broker_core::ids::NodeId;
 use broker_core::{TopicFilter, TopicName};
 use bytes::Bytes;
 use quorate_common::admin_types::archive::{
-    ArchivedTopicsQuery, ExportQuery, LATEST_MS, PlotQuery, ReadingSelection,
+    ArchiveGaps, ArchiveGapsQuery, ArchivedTopicsQuery, ExportQuery, LATEST_MS, PlotQuery, ReadingSelection,
 };
 use quorate_node::simulation;
 use quorate_node::util::tasks::spawn_background;
@@ -53,6 +53,7 @@ pub(in crate::admin_api) enum QueryKind {
     Database(ReadingSelection),
     Plot(PlotQuery),
     Topics(ArchivedTopicsQuery),
+    Gaps(ArchiveGapsQuery),
 }
 
 /// The reason why a query does not start.
@@ -85,7 +86,8 @@ impl Query {
         let query = match &self.kind {
             QueryKind::Export(query) => query.clone(),
             QueryKind::Database(selection) => with(selection.clone()),
-            QueryKind::Plot(PlotQuery { since, until, .. }) => with(ReadingSelection {
+            QueryKind::Plot(PlotQuery { since, until, .. })
+            | QueryKind::Gaps(ArchiveGapsQuery { since, until }) => with(ReadingSelection {
                 since: since.clone(),
                 until: until.clone(),
                 ..ReadingSelection::default()
@@ -143,6 +145,11 @@ impl Query {
             QueryKind::Topics(ArchivedTopicsQuery { search }) => {
                 let topics = view().and_then(|view| view.topics(&|it| it.contains(search) && is_visible(it)));
                 topics.and_then(|topics| write_json(&mut output, &topics))
+            }
+            QueryKind::Gaps(_) => {
+                let (since_ms, until_ms) = (request.range.since_ms.max(0), request.range.until_ms);
+                let gaps = view().and_then(|view| view.gaps_between(since_ms, until_ms));
+                gaps.and_then(|gaps| write_json(&mut output, &ArchiveGaps { gaps }))
             }
         };
         result.and_then(|warnings| Ok(output.flush().map(|()| warnings)?)).map_err(|error| match error {

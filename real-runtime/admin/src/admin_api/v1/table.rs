@@ -56,6 +56,8 @@ pub(super) fn routes() -> Vec<Route> {
             .for_readers(),
         Route::new(Method::GET, "/archive/topics", "List the archived topics that the caller may read", handlers::archive::readings::topics)
             .for_readers(),
+        Route::new(Method::GET, "/archive/gaps", "List the periods whose readings can be missing", handlers::archive::readings::gaps)
+            .for_readers(),
         Route::new(Method::POST, "/archive/inventory", "Start a backup of the archive", handlers::archive::transfer::inventory),
         Route::new(Method::POST, "/archive/rows", "Run a step of a backup of the archive", handlers::archive::transfer::rows)
             .bulk(),

@@ -17,8 +17,8 @@ use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use quorate_common::admin_types::archive::{
-    ArchivedTopics, ArchivedTopicsQuery, ExportFormat, ExportQuery, Plot, PlotQuery, ReadingSelection,
-    WARNINGS_TRAILER,
+    ArchiveGaps, ArchiveGapsQuery, ArchivedTopics, ArchivedTopicsQuery, ExportFormat, ExportQuery, Plot,
+    PlotQuery, ReadingSelection, WARNINGS_TRAILER,
 };
 use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
@@ -78,6 +78,18 @@ pub(in crate::admin_api::v1) async fn topics(
     (): (),
 ) -> Result<Json<ArchivedTopics>, ApiError> {
     collect(start(&call, QueryKind::Topics(query), true).await?.0).await.map(Json)
+}
+
+pub(in crate::admin_api::v1) async fn gaps(
+    call: Call,
+    query: ArchiveGapsQuery,
+    (): (),
+) -> Result<Json<ArchiveGaps>, ApiError> {
+    // An empty list must mean that nothing is missing.
+    match start(&call, QueryKind::Gaps(query), true).await? {
+        (stream, None) => collect(stream).await.map(Json),
+        (_, Some(lack)) => Err(ApiError::unavailable(format!("{lack}; try again later"))),
+    }
 }
 
 /// Undoes or reports the damage that a URL does to wildcards that were not encoded.
