@@ -146,6 +146,16 @@ def check_single_node() -> None:
     succeed("quorate reboot lab --yes")
     assert "keep" in succeed("quorate upgrade lab --yes")
     assert query("archive")["policy"]["filters"][0]["keep_s"] == 30 * 86_400
+
+    # The backup before an upgrade has the latest readings.
+    succeed("quorate publish --connection lab/connection.toml lab/oven/reading 180.5")
+    succeed("scp -q lab-3:/usr/bin/quorate rebuilt")
+    with open("rebuilt", "ab") as program:
+        program.write(b"\0")
+    succeed("quorate upgrade lab --binary rebuilt --yes")
+    assert "180.5" in as_root(3, "quorate export /var/lib/quorate-backups/archive-*.db")
+
+    succeed("ssh lab-3 'sudo quorate add-sensor fridge && test -r fridge/sensor.json'")
     report("one host gives a single node")
 
 

@@ -50,7 +50,11 @@ fn an_added_sensor_gets_a_rule_and_its_readings_reach_the_archive() {
     dir.prepare("--architecture centralized --acl rules.toml", &free_hosts::<1>());
     let mut node = dir.start_in("lab/node-1", "serve --config quorate.toml");
     node.address_of("mqtts");
+    // An earlier run was interrupted while it wrote its first file.
+    fs::create_dir(dir.path("freezer")).unwrap();
+    dir.write("freezer/.sensor.json.123", "{");
     let output = dir.succeed("add-sensor lab freezer");
+    assert!(!dir.path("freezer/.sensor.json.123").exists());
     assert!(output.contains("added a rule") && output.contains("quorate archive add"), "{output}");
     assert_eq!(dir.path("freezer/sensor.json").metadata().unwrap().permissions().mode() & 0o777, 0o600);
     dir.run("add-sensor lab secret").assert_error(1, "denies lab/secret/reading");
@@ -65,8 +69,21 @@ fn an_added_sensor_gets_a_rule_and_its_readings_reach_the_archive() {
     assert_eq!(settings(), before);
 
     // In the cluster's directory, commands use its connection file.
-    let in_lab = |line| run(dir.command(line).current_dir(dir.path("lab"))).assert_success().stdout;
+    let in_lab = |line: &str| run(dir.command(line).current_dir(dir.path("lab"))).assert_success().stdout;
     in_lab("archive add lab/#");
+
+    // These are the states after an interruption before the rule, before the user, and before the programs.
+    for steps in 1..=3 {
+        in_lab(&format!("acl remove {steps} --yes"));
+        if steps >= 2 {
+            in_lab("users remove freezer --yes");
+        }
+        if steps == 3 {
+            fs::remove_file(dir.path("freezer/paho_sensor.py")).unwrap();
+        }
+        assert_eq!(dir.succeed("add-sensor lab freezer").contains("added the user"), steps >= 2);
+        assert_eq!((&settings(), in_lab("acl list").matches("lab/freezer/#").count()), (&before, 1));
+    }
     let _sensor = Process::start(&mut dir.program(python, "freezer/paho_sensor.py"));
     eventually(|| in_lab("export").contains("lab/freezer/reading"));
 }

@@ -6,6 +6,7 @@
 
 use crate::sliced_writer::SlicedWriter;
 use std::env;
+use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Cursor, ErrorKind, Read, Write as _};
 use std::os::unix::ffi::OsStringExt as _;
@@ -132,14 +133,19 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
 /// # Errors
 /// If the directory cannot be read or changed.
 pub fn remove_temporaries(dir: &Path, name: &str) -> io::Result<()> {
-    let prefix = format!(".{name}.");
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+        if is_temporary(&entry.file_name(), name) {
             fs::remove_file(entry.path())?;
         }
     }
     Ok(())
+}
+
+/// Whether `file_name` is that of a temporary file with which [`replace`] writes the file `name`.
+pub fn is_temporary(file_name: &OsStr, name: &str) -> bool {
+    let suffix = file_name.to_str().and_then(|it| it.strip_prefix(&format!(".{name}.")));
+    suffix.is_some_and(|process| process.parse::<u32>().is_ok())
 }
 
 fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::Result<()> {

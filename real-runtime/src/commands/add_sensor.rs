@@ -20,12 +20,13 @@ use quorate_common::text_file;
 use quorate_node::auth::new_password;
 use quorate_recorder::Login;
 use serde_json::{Map, Value, json};
-use std::fs::{self, DirBuilder};
-use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::fs::{self, DirBuilder, DirEntry};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 const SETTINGS_FILE: &str = "sensor.json";
+const CA_FILE: &str = "ca.crt";
 const PROGRAMS: [(&str, &str); 2] = [
     ("paho_sensor.py", include_str!("../../examples/sensors/paho_sensor.py")),
     ("micropython_sensor.py", include_str!("../../examples/sensors/micropython_sensor.py")),
@@ -98,7 +99,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         ("name", json!(name)),
         ("password", json!(password)),
         ("brokers", json!(brokers)),
-        ("ca_file", json!(ca.map(|_| "ca.crt"))),
+        ("ca_file", json!(ca.map(|_| CA_FILE))),
     ];
     settings.extend(values.map(|(key, value)| (key.to_owned(), value)));
     write_folder(&folder, &settings, ca)?;
@@ -152,6 +153,7 @@ fn read_settings(folder: &Path, name: &str) -> Result<Map<String, Value>, Failur
             folder.display()
         ))
     };
+    let is_temporary = |entry: &DirEntry| text_file::is_temporary(&entry.file_name(), SETTINGS_FILE);
     match text_file::read(&folder.join(SETTINGS_FILE), 1 << 20) {
         Ok(text) => serde_json::from_str(&text)
             .ok()
@@ -159,7 +161,10 @@ fn read_settings(folder: &Path, name: &str) -> Result<Map<String, Value>, Failur
             .ok_or_else(taken),
         Err(error)
             if error.kind() == ErrorKind::NotFound
-                && fs::read_dir(folder).into_iter().flatten().next().is_none() =>
+                && fs::read_dir(folder)
+                    .into_iter()
+                    .flatten()
+                    .all(|it| it.is_ok_and(|it| is_temporary(&it))) =>
         {
             Ok(Map::new())
         }
@@ -171,12 +176,26 @@ fn read_settings(folder: &Path, name: &str) -> Result<Map<String, Value>, Failur
 fn write_folder(folder: &Path, settings: &Map<String, Value>, ca: Option<&str>) -> Result<(), Failure> {
     let write = || {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+        let names = PROGRAMS.map(|(name, _)| name).into_iter().chain([SETTINGS_FILE, CA_FILE]);
+        names.clone().try_for_each(|name| text_file::remove_temporaries(folder, name))?;
         text_file::replace(&folder.join(SETTINGS_FILE), &format!("{:#}\n", json!(settings)), 0o600)?;
         let programs = PROGRAMS.into_iter().filter(|(name, _)| !folder.join(name).exists());
-        let mut files = programs.chain(ca.map(|ca| ("ca.crt", ca)));
-        files.try_for_each(|(name, text)| text_file::replace(&folder.join(name), text, 0o644))
+        let mut files = programs.chain(ca.map(|ca| (CA_FILE, ca)));
+        files.try_for_each(|(name, text)| text_file::replace(&folder.join(name), text, 0o644))?;
+        give_to_sudo_user(folder, names)
     };
     write().map_err(|error| Failure::run(format!("cannot write {}: {error}", folder.display())))
+}
+
+/// On a node, the command needs `sudo`. The user who has called it must be able to copy the folder.
+fn give_to_sudo_user<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) -> io::Result<()> {
+    let id = |variable| std::env::var(variable).ok()?.parse().ok();
+    let Some(user) = id("SUDO_UID") else { return Ok(()) };
+    let mut paths = names.map(|name| folder.join(name)).chain([folder.to_owned()]);
+    paths.try_for_each(|path| match path.symlink_metadata() {
+        Ok(metadata) if metadata.uid() == 0 => lchown(path, Some(user), id("SUDO_GID")),
+        _ => Ok(()),
+    })
 }
 
 /// Whether the sensor may not publish yet. Fails if a rule for its own topics denies that.
