@@ -70,6 +70,9 @@ pub(crate) struct Options {
     /// Do not restart nodes that exit
     #[arg(long)]
     no_restart: bool,
+    /// Show all log lines of the nodes. Otherwise a terminal shows only warnings and errors
+    #[arg(long)]
+    pub(crate) verbose: bool,
     #[command(flatten)]
     pub(crate) replicas: Replicas,
 }

@@ -5,6 +5,7 @@ mod args;
 mod dashboards;
 mod join;
 mod layout;
+mod log_filter;
 mod previous_run;
 mod supervise;
 
@@ -16,16 +17,19 @@ use crate::commands::output::start_queues;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::runtime;
 use layout::Prepared;
+use log_filter::LogFilter;
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_node::os::signals::StopSignals;
+use std::io::{IsTerminal as _, stderr};
 use std::path::PathBuf;
 use supervise::{Supervisor, Task};
 use tokio::sync::oneshot;
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    run_with_replicas(&DevArgs::from_options(options), options.replicas.count)
+    let log_filter = (stderr().is_terminal() && !options.verbose).then(LogFilter::default);
+    run_with(&DevArgs::from_options(options), options.replicas.count, log_filter)
 }
 
 /// Runs the nodes until SIGINT or SIGTERM, then shuts them down gracefully. If this process is
@@ -34,12 +38,12 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
 /// # Errors
 /// If a port is in use, the data belongs to another cluster, or a node fails to start.
 pub fn run(args: &DevArgs) -> Result<(), Failure> {
-    run_with_replicas(args, None)
+    run_with(args, None, None)
 }
 
 /// Like [`run`], with the replica count of `--replicas`, if that is given. An existing cluster is
-/// changed to that count.
-fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure> {
+/// changed to that count. Without `log_filter`, all log lines are shown.
+fn run_with(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> Result<(), Failure> {
     let program = program()?;
     let Prepared { nodes, lock: _lock } = layout::prepare(args, replicas)?;
     let _flush_at_exit = start_queues(|count| {
@@ -56,7 +60,10 @@ fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure
         });
         let token_file = args.data.join(ADMIN_TOKEN_FILE);
         let login = format!("to make changes there, log in with the token in {}", token_file.display());
-        Supervisor::start(program, nodes, reconcile, args.restart, signals)?.with_login_advice(login).await
+        Supervisor::start(program, nodes, reconcile, args.restart, signals)?
+            .with_login_advice(login)
+            .with_log_filter(log_filter)
+            .await
     })
 }
 

@@ -1,6 +1,7 @@
 //! Keeps the nodes running, reports their state, and stops them.
 
 use super::layout::DevNode;
+use super::log_filter::LogFilter;
 use crate::commands::output::print_line;
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
@@ -46,6 +47,7 @@ pub(super) struct Supervisor {
     dashboards: Vec<(usize, String)>,
     /// The output line that follows the dashboard URLs.
     login_advice: Option<String>,
+    log_filter: Option<LogFilter>,
     stopping: Option<Stopping>,
 }
 
@@ -101,6 +103,7 @@ impl Supervisor {
             was_ready: false,
             dashboards: Vec::new(),
             login_advice: None,
+            log_filter: None,
             stopping: None,
         };
         for node in nodes {
@@ -113,6 +116,11 @@ impl Supervisor {
     /// Prints `advice` after the dashboard's URL.
     pub(super) fn with_login_advice(mut self, advice: String) -> Self {
         self.login_advice = Some(advice);
+        self
+    }
+
+    pub(super) fn with_log_filter(mut self, log_filter: Option<LogFilter>) -> Self {
+        self.log_filter = log_filter;
         self
     }
 
@@ -153,7 +161,9 @@ impl Supervisor {
                     let Poll::Ready(event) = child.poll_event(context) else { return Ok(()) };
                     match event {
                         ChildEvent::Logged(line) => {
-                            write_stderr(&format!("node {number}: {line}\n"));
+                            if self.log_filter.as_mut().is_none_or(|it| it.admits(&line, !self.was_ready)) {
+                                write_stderr(&format!("node {number}: {line}\n"));
+                            }
                         }
                         ChildEvent::Said(line) => self.on_stdout_line(index, pid, &line)?,
                         ChildEvent::Ended(how) => {
