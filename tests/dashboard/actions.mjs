@@ -465,7 +465,8 @@ const TESTS = {
   },
 
   async "alerts: a test alert reaches the webhook"() {
-    await page.click("Settings");
+    await page.click("Alerts");
+    await page.lists("alerts.webhook", /127\.\d.*configuration file/s);
     await page.click("Send test alert");
     await page.click("Send");
     await page.shows("alerts.webhook", "delivered");

@@ -45,6 +45,7 @@ const FILES: &[File] = files! {
     "panels/bans.js": SCRIPT,
     "panels/bridges.js": SCRIPT,
     "panels/clients.js": SCRIPT,
+    "panels/destinations.js": SCRIPT,
     "panels/device.js": SCRIPT,
     "panels/devices.js": SCRIPT,
     "panels/events.js": SCRIPT,

@@ -1,9 +1,10 @@
-// The Alerts view: the silence rules, and the alerts that have fired or were resolved.
+// The Alerts view: the silence rules, the destinations, and the alerts that have fired or were resolved.
 
 import { make, untrusted } from "../dom.js";
 import { Listing } from "../listing.js";
 import { moment } from "../numbers.js";
 import { badge, WRAP } from "../tables.js";
+import { alertDestinations } from "./destinations.js";
 import { silenceRules } from "./silence.js";
 
 /** @type {import("../tables.js").Column<import("quorate-api").Schemas["AlertRecord"]>[]} */
@@ -21,6 +22,7 @@ const COLUMNS = [
 /** @param {HTMLElement} panel */
 export function alertsPanel(panel) {
   const rules = silenceRules(panel);
+  const destinations = alertDestinations(panel);
   const history = new Listing(panel, {
     path: "alerts/history",
     layout: "stacked",
@@ -30,5 +32,5 @@ export function alertsPanel(panel) {
     empty: "No alert has fired yet.",
     columns: COLUMNS,
   });
-  return { refresh: (live = "off") => Promise.all([rules.refresh(live), history.refresh(live)]) };
+  return { refresh: (live = "off") => Promise.all([rules, destinations, history].map(list => list.refresh(live))) };
 }

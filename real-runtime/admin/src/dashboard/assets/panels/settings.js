@@ -7,7 +7,8 @@ import { textField } from "../fields.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { count } from "../numbers.js";
-import { actionColumn, table } from "../tables.js";
+import { actionColumn } from "../tables.js";
+import { testAlert } from "./destinations.js";
 
 /** The style and description of each effect of a changed option. */
 const EFFECTS = {
@@ -76,21 +77,3 @@ function reloadResult({ node, changes, reloaded, errors, warnings }) {
     reloaded.length > 0 && make("p", { class: "remark" }, `Reloaded: ${reloaded.join(", ")}.`),
   );
 }
-
-const testAlert = () =>
-  openForm({
-    title: "Send a test alert",
-    text: "This node sends one alert to each of its webhooks and e-mail recipients.",
-    submit: "Send",
-    staysOpen: true,
-    run: async () => {
-      const { results } = await send("POST", "alerts/test");
-      if (!results.length) return make("p", "No destination is configured. Add [webhooks] or [email] to the configuration.");
-      const outcome = ({ error }) => make("span", { class: error ? "error" : "good" }, error ? sentence(error) : "delivered");
-      const columns = [
-        { name: "Destination", cell: result => make("code", result.destination) },
-        { name: "Result", attributes: { class: "wrap" }, cell: outcome },
-      ];
-      return table("Destinations", columns, results);
-    },
-  });
