@@ -133,8 +133,8 @@ impl Account {
     }
 
     fn abridge(path: Path, subject: &Subject) -> Account {
-        let Path { steps, unanswered, final_state } = path;
-        let mut summary = Vec::new();
+        let Path { steps, early_acknowledgements, unanswered, final_state } = path;
+        let mut summary = early_acknowledgements;
         for message in &subject.messages {
             let mut sightings = steps.iter().rev().filter(|step| step.messages.contains(&message.tag));
             let last = sightings.next();

@@ -21,6 +21,8 @@ use std::collections::BTreeSet;
 pub(super) struct Path {
     /// The steps of the traced messages or sessions, in chronological order.
     pub(super) steps: Vec<Step>,
+    /// A sentence about each message that was acknowledged before it was synced.
+    pub(super) early_acknowledgements: Vec<String>,
     /// A sentence about the oldest request without an answer.
     pub(super) unanswered: Option<String>,
     /// Sentences that describe what the running replicas finally hold of the traced messages or sessions.
@@ -64,7 +66,8 @@ impl Path {
         }
         steps.iter_mut().for_each(|step| replicas.name_nodes(step));
         steps.extend(frames.undelivered(model, *until));
-        steps.extend(writes::steps(model, recording, trace, &frames.requests));
+        let (writes, early_acknowledgements) = writes::steps(model, recording, trace, &frames.requests);
+        steps.extend(writes);
         let mut received = BTreeSet::new();
         steps.splice(0..0, of_history(model, subject, *until, &mut received));
         steps.sort_by_key(|step| step.at);
@@ -99,7 +102,7 @@ impl Path {
             steps.iter().flat_map(|step| step.messages.iter().filter_map(|tag| Some((*tag, step.shard?))));
         let pending: BTreeSet<_> = reached.filter(|(tag, _)| !received.contains(tag)).collect_btree();
         let final_state = replicas.final_state(model, &shards, &Vec::from_iter(pending));
-        Path { steps, unanswered, final_state }
+        Path { steps, early_acknowledgements, unanswered, final_state }
     }
 }
 

@@ -116,9 +116,13 @@ pub(super) fn describe_request(op: &Op, request: Option<RequestId>) -> String {
 }
 
 pub(super) fn describe_verdict(verdict: &Verdict) -> String {
-    Some(format!("{verdict:?}"))
-        .filter(|text| text.len() <= VERDICT_CHARS_MAX)
-        .unwrap_or_else(|| variant(verdict))
+    match verdict {
+        Verdict::Accepted { matched: true } => "accepted for a subscriber".to_owned(),
+        Verdict::Accepted { matched: false } => "accepted, with no matching subscription".to_owned(),
+        _ => Some(format!("{verdict:?}"))
+            .filter(|text| text.len() <= VERDICT_CHARS_MAX)
+            .unwrap_or_else(|| variant(verdict)),
+    }
 }
 
 pub(super) fn request_of(shard: ShardId, entry: &Entry) -> Option<RequestId> {

@@ -160,6 +160,7 @@ fn a_standalone_node_has_an_account_too() {
         text,
         &["last finds p0.100 at 2.300 s", "restarts without WAL record", "no p0.100 in a queue"],
     );
+    assert_says(text, &["p0.100 was acknowledged at 2.300 s, before any node had reported its sync"]);
 }
 
 #[test]

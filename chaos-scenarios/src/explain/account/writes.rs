@@ -14,8 +14,8 @@ use broker_core::time::Instant;
 use broker_core::wal::Record;
 use chaos_checkers::model::Model;
 use sim::TraceEvent;
-use sim::history::What;
-use std::collections::BTreeSet;
+use sim::history::{Tag, What};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A log entry of a traced message or request that a node has written to its WAL.
 struct Write {
@@ -31,15 +31,16 @@ struct Write {
 }
 
 /// The report lines on the WAL writes of log entries that publish a traced message or carry one of
-/// `requests`.
+/// `requests`. Also returns a sentence for each written message that was acknowledged before any sync.
 pub(super) fn steps(
     model: &Model<'_>,
     recording: &Recording,
     trace: &[TraceEvent],
     requests: &BTreeSet<RequestId>,
-) -> Vec<Step> {
+) -> (Vec<Step>, Vec<String>) {
     let trace = &trace[..trace.partition_point(|event| event.at <= recording.until)];
     let (mut steps, mut writes) = (Vec::new(), Vec::<Write>::new());
+    let mut syncs = BTreeMap::<Tag, Vec<Instant>>::new();
     for (position, event) in trace.iter().enumerate().filter(|(_, event)| event.kind == "persist") {
         let [host, _, lsn, _] = event.numbers[..] else {
             unreachable!("a write is traced with four numbers")
@@ -83,6 +84,9 @@ pub(super) fn steps(
             let stopped_at = faults::next_stop(model, node, event.at).map(|stop| stop.at);
             let end = stopped_at.map_or(recording.until, |at| at.min(recording.until));
             let synced_at = sync_of(&trace[position..], end);
+            if let Some(tag) = message {
+                syncs.entry(tag).or_default().extend(synced_at);
+            }
             // Only the report is known: a sync can finish unreported, and a faulty WAL can report a
             // sync that it has not made.
             let sync = synced_at.map_or(format!("with no sync reported by {}", Time(end)), |at| {
@@ -111,7 +115,13 @@ pub(super) fn steps(
         }
     }
     steps.extend(writes.into_iter().filter_map(|write| write.loss));
-    steps
+    let early = syncs.iter().filter_map(|(tag, syncs)| {
+        let at = model.record(model.published.get(tag)?.acknowledged?).at;
+        (at <= recording.until && syncs.iter().all(|synced_at| at < *synced_at)).then(|| {
+            format!("{tag} was acknowledged at {}, before any node had reported its sync to disk", Time(at))
+        })
+    });
+    (steps, early.collect())
 }
 
 /// The time at which the disk write `trace[0]` is reported as synced, if that happens by the time `end`.

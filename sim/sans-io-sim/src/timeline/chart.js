@@ -185,7 +185,7 @@ function drawRows() {
     if (view.mode === "key") drawHiddenCount(row, box.y);
     const coversLane = drawRowLabel(event, y, rowChanges(row));
     if (event.kind !== "arrow" && !coversLane) drawMark(event, y);
-    if (event.violation) drawCross(event, event.kind === "arrow" ? arrowY(row) - 2 : y);
+    if (event.violation && !coversLane) drawCross(event, event.kind === "arrow" ? arrowY(row) - 2 : y);
   });
   return visible;
 }
