@@ -189,10 +189,10 @@ impl<'a> Model<'a> {
         );
         text += &fill_in("nodes = 3".to_owned(), "the number of nodes or sites");
         text += &fill_in("apart_ms = 0".to_owned(), "the one-way latency between sites");
-        text += &fill_in("# trouble = \"crash\"".to_owned(), "a fault to simulate");
+        text += &fill_in("# fault = \"crash\"".to_owned(), "a fault to simulate");
         text += &format!("seconds = {}\n", self.seconds);
         let session = |session: &str| {
-            fill_in(format!("session = \"{session}\""), "kept or clean")
+            fill_in(format!("session = \"{session}\""), "durable or clean")
                 + &fill_in(format!("keep_alive_s = {KEEP_ALIVE_S}"), "the clients' keep-alive")
         };
         for group in &self.publishers {
@@ -216,7 +216,7 @@ impl<'a> Model<'a> {
         text += &fill_in("count = 1".to_owned(), "the number of such subscribers");
         text += &fill_in("subscribe = [\"#\"]".to_owned(), "their topic filters");
         text += &fill_in("qos = 1".to_owned(), "the QoS of their subscriptions");
-        text + &session("kept")
+        text + &session("durable")
     }
 
     /// A table of the groups for the terminal.

@@ -114,6 +114,21 @@ fn only_the_named_site_is_cut_off() {
 }
 
 #[test]
+fn the_keys_of_the_manual_are_aliases_of_the_released_keys() {
+    let outages = |keys: &str, axes: &[&str]| {
+        measured(&format!("{keys}\n{}", file()), &[&FROM_A_TO_B, axes].concat(), Metric::OutageMs)
+    };
+    let released = outages("trouble = 'site-cut'", &["trouble_site=far,b", "clients.sensor.session=kept"]);
+    assert!(released[0] < 100.0 && released[1] > 1_000.0, "{released:?}");
+    let axes = ["fault=site-cut", "fault_site=far,b", "clients.sensor.session=durable"];
+    assert_eq!(outages("trouble = 'none'", &axes), released);
+    assert_eq!(outages("fault = 'site-cut'\nfault_site = 'b'", &axes[2..]), released[1..]);
+    let both = format!("fault = 'crash'\ntrouble = 'crash'\n{}", file());
+    let error = super::Plan::default().add("lab.toml".as_ref(), &both, &[], calibrated_costs()).unwrap_err();
+    assert!(error.contains("are the same setting"), "{error}");
+}
+
+#[test]
 fn a_saturated_node_delivers_no_more_under_more_load() {
     let text = format!("nodes = 1\nseconds = 4\n{PAIRS}[vary]\nclients.sensor.every_s = [0.02, 0.005]");
     let mut plan = super::Plan::default();

@@ -86,7 +86,7 @@ impl Results {
         );
         let estimates = self.estimates();
         text += &self.warning(
-            "there were fewer seeds than nodes, so the fault missed some nodes. Raise --seeds, or set trouble_site",
+            "there were fewer seeds than nodes, so the fault missed some nodes. Raise --seeds, or set fault_site",
             |run| estimates.get(&(run.point, run.source)).is_some_and(|(runs, _)| *runs < self.fault_places(run.point)),
         );
         text += &self.warning(

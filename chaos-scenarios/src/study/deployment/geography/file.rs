@@ -174,7 +174,7 @@ impl Geography {
         if self.trouble_site.is_some()
             && matches!(deployment.trouble, Some(FaultClass::LeaderCrash | FaultClass::RollingRestart))
         {
-            return Err("this `trouble` selects its own nodes; remove `trouble_site`".to_owned());
+            return Err("this `fault` selects its own nodes; remove `fault_site`".to_owned());
         }
         let longest_ms = self.links.values().map(|link| link.delay_ms).fold(deployment.apart_ms, u64::max);
         self.warm_up_ms = match take::<String>(&mut keys, "warm_up")? {

@@ -22,7 +22,7 @@ fn expect(file: &str, cost_us: f64, parts: &[&str]) -> String {
 
 #[test]
 fn unaccepted_readings_lead_to_client_settings_that_suffice() {
-    let advice = "Set `session = \"kept\"` for `sensor`, and `keep_alive_s = 10` for all clients.";
+    let advice = "Set `session = \"durable\"` for `sensor`, and `keep_alive_s = 10` for all clients.";
     let choice = "Choose `ownership` on 3 nodes.";
     expect(LAB, 1.0, &[choice, advice, "it never accepts", "Cheaper: `routes` on 2 nodes loses"]);
     let followed = LAB.replace("count", "session = 'kept'\nkeep_alive_s = 10\ncount");

@@ -170,7 +170,7 @@ fn settings(deployment: &Deployment, Design { tuning, .. }: &Design) -> Option<S
             _ => settings.push(format!("`{setting}` for {}", names.join(", "))),
         }
     };
-    add("session = \"kept\"", &|group| tuning.changes_session(group));
+    add("session = \"durable\"", &|group| tuning.changes_session(group));
     if let Some(seconds) = tuning.keep_alive_s {
         add(&format!("keep_alive_s = {seconds}"), &|group| tuning.changes_keep_alive(group));
     }
