@@ -10,6 +10,7 @@ use super::view::{self, View, read_staged};
 use crate::sqlite_files::with_suffix;
 use quorate_common::admin_types::archive::GapReason;
 use rusqlite::Connection;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -58,7 +59,9 @@ fn salvage(source: &Path, store: &mut Store, now_ms: i64) -> Result<(), ArchiveE
     let old = View { connection: Connection::open(source)? };
     // SQLite then reads a truncated file, and skips the damaged parts of the schema.
     old.connection.execute_batch("PRAGMA writable_schema = ON").or_else(ignore_damage)?;
-    let has_all_staged = match copy_rows(&old, store) {
+    // The new file's own counts would include the staged rows, which the old counts lack.
+    let mut copied = BTreeMap::new();
+    let has_all_staged = match copy_rows(&old, store, &mut copied) {
         Err(ArchiveError::OverBudget) => false,
         result => result?,
     };
@@ -67,7 +70,7 @@ fn salvage(source: &Path, store: &mut Store, now_ms: i64) -> Result<(), ArchiveE
         (Ok(state), Ok(gaps), Ok(hours)) if state.synced_ms > 0 => {
             (store.state, store.gaps) = (state, gaps);
             for (hour, digest) in hours {
-                if store.hours.get(&hour).is_none_or(|own| own.0 < digest.0) {
+                if copied.get(&hour).is_none_or(|count| *count < digest.0) {
                     let from_ms = hour.saturating_mul(HOUR_MS).clamp(0, now_ms);
                     store.add_gap(from_ms, (from_ms + HOUR_MS - 1).min(now_ms), GapReason::Damaged);
                 }
@@ -82,8 +85,9 @@ fn salvage(source: &Path, store: &mut Store, now_ms: i64) -> Result<(), ArchiveE
     store.write(|_| Ok(()))
 }
 
-/// Copies all readable rows, and returns whether the staged ones were among them.
-fn copy_rows(old: &View, store: &mut Store) -> Result<bool, ArchiveError> {
+/// Copies all readable rows, and returns whether the staged ones were among them. Counts the merged rows of each
+/// hour in `copied`.
+fn copy_rows(old: &View, store: &mut Store, copied: &mut BTreeMap<i64, i64>) -> Result<bool, ArchiveError> {
     let mut topics = Vec::<(i64, String)>::new();
     let mut list = || {
         for topic in
@@ -106,6 +110,7 @@ fn copy_rows(old: &View, store: &mut Store) -> Result<bool, ArchiveError> {
             if let Some(last) = rows.last() {
                 (after, skip_ms) = ((last.arrived_ms, last.id), SKIP_MS);
                 store.insert(&rows, false)?;
+                rows.iter().for_each(|row| *copied.entry(row.arrived_ms / HOUR_MS).or_default() += 1);
             }
             match (result, after.0.checked_add(skip_ms)) {
                 (Ok(()), _) if bytes >= RowPage::BYTES => {}

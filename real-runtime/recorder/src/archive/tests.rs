@@ -226,6 +226,27 @@ fn damage_to_any_page_costs_no_row_without_a_gap() {
 }
 
 #[test]
+fn staged_rows_do_not_hide_the_loss_of_a_merged_row() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, mut all) = (dir.path().join("copy.db"), rows(9, 60));
+    let mut store = attach(&path, 1, START_MS);
+    store.record(Vec::from_iter((0..20).map(delivery)), START_MS).unwrap();
+    let staged = View::open(&path).unwrap().staged().unwrap();
+    all.iter_mut().for_each(|row| (row.arrived_ms, row.id) = (staged[0].arrived_ms + row.id, 100 + row.id));
+    store.insert(&all, false).unwrap();
+    store.record(Vec::from_iter((20..40).map(delivery)), START_MS).unwrap();
+    store.connection.execute("UPDATE messages SET payload = 'damaged' WHERE id = 104", []).unwrap();
+    drop(store);
+
+    set_aside(&path).unwrap();
+    let store = open_or_salvage(&path, Durability::Simulated, &|_| u64::MAX, NOW_MS).unwrap();
+    let lost_ms = all[4].arrived_ms;
+    let covers =
+        |gap: &(i64, i64, GapReason)| gap.2 == GapReason::Damaged && (gap.0..=gap.1).contains(&lost_ms);
+    assert!(gaps(&store).iter().any(covers), "{:?}", gaps(&store));
+}
+
+#[test]
 fn a_newer_file_is_refused_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("copy.db");
