@@ -50,6 +50,32 @@ fn a_deleted_damaged_or_outdated_file_is_repaired_while_recording_goes_on() {
 }
 
 #[test]
+fn a_repair_does_not_trust_a_file_that_is_replaced_between_its_pages() {
+    const READINGS: u32 = 1_400;
+    let mut nodes = start(3, "");
+    await_copies(&nodes, 1, 3, 0);
+    let [source, target] = [1, 3].map(|node| file_of(&nodes, node));
+    nodes.stop(1);
+    fs::copy(&source, nodes.path("empty.db")).unwrap();
+    nodes.start_nodes(&[1]);
+    publish(&nodes, 1, 0..READINGS, 20_000);
+    await_copies(&nodes, 1, 3, READINGS);
+
+    // Node 3 fetches from node 1 first.
+    nodes.stop(3);
+    fs::remove_dir_all(target.parent().unwrap()).unwrap();
+    nodes.start_nodes(&[3]);
+    let status = || nodes.json("archive --config 3.toml")["copies"][2]["status"].take();
+    eventually(|| status()["readings"].as_u64() > Some(0));
+    for suffix in ["-wal", "-shm"] {
+        fs::remove_file(format!("{}{suffix}", source.display())).unwrap();
+    }
+    fs::rename(nodes.path("empty.db"), &source).unwrap();
+    let complete = poll_until(status, |status| status.is_object() && status["problem"].is_null());
+    assert_eq!(complete["readings"], READINGS);
+}
+
+#[test]
 fn at_its_budget_the_archive_has_a_gap_and_an_offline_logger_loses_nothing() {
     let mut nodes = start(3, "archive.size_max_mib = 1\nbacklog.when_full = 'refuse'");
     let mut logger = Client::connect(nodes.address(2), v5("logger").durable());

@@ -2,10 +2,19 @@
 
 use quorate_process::{Cluster, Stage, WallClock};
 use std::net::SocketAddr;
+use std::time::UNIX_EPOCH;
 use tests::installed::report_skipped;
 use tests::{Client, Workdir, binary_under_test, eventually, free_address, run, succeed, v5};
 
 const DAY_MS: i64 = 86_400_000;
+
+/// Sets the offset, and waits for the host's next second, in which the node notices it.
+fn shift(clock: &WallClock, offset_ms: i64) {
+    clock.set_offset_ms(offset_ms).unwrap();
+    let second = || UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let shifted_at = second();
+    eventually(|| second() > shifted_at);
+}
 
 #[test]
 fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
@@ -31,7 +40,7 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     admin(1, "archive add lab/#");
 
     // The deletion reaches ten days into the future, and the first retention is set by the same clock.
-    clock.set_offset_ms(10 * DAY_MS).unwrap();
+    shift(&clock, 10 * DAY_MS);
     admin(0, "archive delete lab/# --yes");
     publish_and_check(addresses[1][0]);
     let mut with_right_clock = nodes.subcommand("archive add lab/# --keep 7d --config quorate.toml");
@@ -39,7 +48,7 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     admin(0, "archive add lab/# --keep 7d --yes");
     publish_and_check(addresses[1][0]);
 
-    clock.set_offset_ms(-10 * DAY_MS).unwrap();
+    shift(&clock, -10 * DAY_MS);
     let policy = || {
         serde_json::from_str::<serde_json::Value>(&admin(1, "archive --json").stdout).unwrap()["policy"]
             .take()
@@ -47,6 +56,6 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     let started_ms = policy()["started_ms"].as_i64().unwrap();
     eventually(|| policy()["retention_ms"].as_i64().unwrap() < started_ms - 9 * DAY_MS);
     publish_and_check(addresses[0][0]);
-    clock.set_offset_ms(0).unwrap();
+    shift(&clock, 0);
     publish_and_check(addresses[0][0]);
 }

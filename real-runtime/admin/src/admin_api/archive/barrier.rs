@@ -1,5 +1,6 @@
 //! Barriers, after which a copy has every reading that was acknowledged before, or a gap in its place.
 
+use super::coordinator::confirm_policy;
 use super::{TICK, now_ms};
 use crate::admin_api::archive_state::barriers::{Barriers, Feed};
 use crate::admin_api::state::Server;
@@ -55,10 +56,18 @@ pub(super) async fn pass(server: &Server, limit: Duration) -> Result<(), String>
 
 async fn attempt(server: &Server, deadline: Instant) -> Result<(), String> {
     let (archive, barriers) = (&server.archive, &server.archive.barriers);
+    if server.holder_policy().is_none() {
+        return Err("the node is not a holder".to_owned());
+    }
+    let (began, began_ms) = (Instant::now(), now_ms());
+    // A node that has just returned can reach the shards before it learns of a new filter or deletion.
+    let confirmed = timeout_at(deadline, confirm_policy(server)).await;
+    confirmed
+        .map_err(|_| "the settings cannot be read, so the cluster may lack a quorum")?
+        .map_err(|error| format!("the settings cannot be read: {error}"))?;
     let policy = server.holder_policy().ok_or("the node is not a holder")?;
     let feed = barriers.feed.borrow().clone().filter(|feed| Feed::has_filters(&feed.filters, &policy));
     let feed = feed.ok_or("the copy is not connected to its queue")?;
-    let (began, began_ms) = (Instant::now(), now_ms());
     // A marker of an earlier process can still be in the queue.
     let token = super::random_u64()?;
     barriers.pending.borrow_mut().insert(token, feed.shards.iter().copied().collect());

@@ -97,6 +97,8 @@ pub(in crate::admin_api) struct InventoryResponse {
     pub(super) has_passed_barrier: bool,
     pub(super) is_settled_equal: bool,
     pub(super) is_complete: bool,
+    /// Changes whenever the member opens its file again.
+    pub(super) epoch: u64,
 }
 
 impl FetchInventory {
@@ -117,6 +119,8 @@ impl FetchInventory {
             Ok((store.inventory(has_passed_barrier), has_passed_barrier))
         };
         let (mut inventory, has_passed_barrier) = server.write_archive(read).await?;
+        let epoch = server.archive.copy.epoch.get().map_or_else(super::random_u64, Ok)?;
+        server.archive.copy.epoch.set(Some(epoch));
         if has_passed_barrier {
             inventory.synced_ms = began_ms;
         }
@@ -128,7 +132,7 @@ impl FetchInventory {
             inventory.hours.clear();
         }
         let is_complete = server.copy_status().is_some_and(|status| status.problem.is_none());
-        Ok(InventoryResponse { inventory, has_passed_barrier, is_settled_equal, is_complete })
+        Ok(InventoryResponse { inventory, has_passed_barrier, is_settled_equal, is_complete, epoch })
     }
 }
 

@@ -111,7 +111,8 @@ impl Repair {
         let is_known = |hour, digest| {
             own.hours.get(&hour) == Some(&digest) || self.fetched.get(&(member, hour)) == Some(&digest)
         };
-        for mut range in theirs.inventory.ranges(is_known) {
+        let ranges = theirs.inventory.ranges(is_known);
+        for mut range in ranges.iter().cloned() {
             loop {
                 let page = server.cluster.call_one(member, &FetchRows(range.clone()), CALL_TIMEOUT).await?;
                 let insert = move |store: &mut quorate_recorder::archive::Store| {
@@ -125,6 +126,13 @@ impl Repair {
                     break;
                 }
             }
+        }
+        // The gaps of the inventory say nothing about the pages of a file that has replaced its own.
+        let without_hours = FetchInventory { unless_settled: Some((0, Digest::default())) };
+        if !ranges.is_empty()
+            && server.cluster.call_one(member, &without_hours, CALL_TIMEOUT).await?.epoch != theirs.epoch
+        {
+            return Err("its file was opened again during the repair".to_owned());
         }
         let own = server.write_archive(|store| Ok(store.inventory(true))).await?;
         self.fetched.retain(|(other, _), _| *other != member);

@@ -32,7 +32,8 @@ pub(super) struct Prepare {
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Readiness {
     has_lack: bool,
-    /// The length of the open gaps in the period.
+    /// The length of the open gaps in the period. Any other open gap counts as 1, because its readings can have any
+    /// arrival time.
     open_ms: i64,
     /// The readings that the answer may lack, beyond the gaps that it reports.
     lack: Option<String>,
@@ -77,7 +78,7 @@ impl Prepare {
         let open_ms = if inventory.synced_ms == 0 && lack.is_some() {
             i64::MAX
         } else {
-            open.iter().map(overlap_ms).sum()
+            inventory.gaps.iter().filter(|gap| is_unresolved(gap)).map(|gap| overlap_ms(&gap).max(1)).sum()
         };
         Ok(Some(Readiness { has_lack: lack.is_some(), open_ms, lack }))
     }

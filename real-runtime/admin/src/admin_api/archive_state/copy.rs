@@ -83,6 +83,8 @@ pub(in crate::admin_api) struct LocalCopy {
     pub(in crate::admin_api) location: Location,
     pub(in crate::admin_api) store: Arc<Mutex<Option<Store>>>,
     pub(in crate::admin_api) state: RefCell<CopyState>,
+    /// A random number that changes whenever the file is opened again. It is drawn on first use.
+    pub(in crate::admin_api) epoch: Cell<Option<u64>>,
     /// Whether a query has failed, so that the scrub should start now.
     pub(in crate::admin_api) is_suspect: Cell<bool>,
 }
@@ -94,7 +96,13 @@ impl LocalCopy {
             data: config.data.clone(),
             size_max_bytes: u64::from(config.archive.size_max_mib) << 20,
         };
-        LocalCopy { location, store: Arc::default(), state: RefCell::default(), is_suspect: false.into() }
+        LocalCopy {
+            location,
+            store: Arc::default(),
+            state: RefCell::default(),
+            epoch: Cell::default(),
+            is_suspect: false.into(),
+        }
     }
 
     pub(in crate::admin_api) fn file(&self) -> ArchiveFile {
