@@ -2,14 +2,16 @@
 
 use super::cases::Case;
 use super::client::{Connection, api, get, http, items, login};
-use super::files::ADMIN_TOKEN;
+use super::files::{self, ADMIN_TOKEN};
 use super::host::EPOCH_MS;
-use super::topology::{MQTT_PORT, SETTLE_MS};
+use super::topology::{FOUNDERS, JOINER, MQTT_PORT, SETTLE_MS};
 use super::world::{World, pause};
 use broker_core::codec::packet::Publish;
 use quorate_ledger::{Arrival, Sequence};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tokio::task::spawn_local;
 
@@ -17,6 +19,8 @@ use tokio::task::spawn_local;
 const TOPICS: [&str; 4] = ["meter/old", "meter/a", "meter/b", "late/a"];
 const DELETED: usize = 0;
 const LATE: usize = 3;
+/// The time after a change of the topology in which a copy is most likely to be stale.
+const RECOVERY_MS: u64 = 2_500;
 
 pub(super) struct Workload {
     world: Rc<World>,
@@ -47,9 +51,61 @@ impl Workload {
             spawn_local(self.clone().publish(meter));
         }
         spawn_local(self.clone().change_policy());
+        spawn_local(self.clone().lose_a_file());
+        for node in 1..=JOINER {
+            spawn_local(self.clone().audit_repeatedly(node));
+        }
+    }
+
+    /// Exports at `node` now and then, and often after a change of the topology, while its copy may be stale.
+    async fn audit_repeatedly(self: Rc<Self>, node: usize) {
+        let world = &self.world;
         loop {
-            pause(self.world.between(1_000, 12_000)).await;
-            self.audit(self.world.any_node()).await;
+            let due_at = world.now() + world.between(1_000, 40_000);
+            pause(world.between(50, 500)).await;
+            while world.now() < due_at && world.stable_ms() > RECOVERY_MS {
+                pause(100).await;
+            }
+            if world.members().contains(&node) {
+                self.audit(node).await;
+            }
+        }
+    }
+
+    /// Deletes the file of one stopped founder, or puts back the file from an earlier stop.
+    async fn lose_a_file(self: Rc<Self>) {
+        let (world, mut earlier) = (&self.world, None);
+        let node = world.between(*FOUNDERS.start() as u64, *FOUNDERS.end() as u64) as usize;
+        let directory = files::path(world, node, "data/archive");
+        let stopped_at = || {
+            let host = &world.topology.borrow().hosts[node];
+            (!host.is_up && world.now() > host.stopped_at + 200).then_some(host.stopped_at)
+        };
+        let (mut last_stop, is_deleted) = (None, world.one_in(3));
+        while world.continues_after(100, 100).await {
+            if stopped_at().is_none() || stopped_at() == last_stop || !directory.exists() {
+                continue;
+            }
+            last_stop = stopped_at();
+            let Some(contents) = earlier.replace(read_files(&directory)) else { continue };
+            world.note(&format!(
+                "fault: node {node} gets {} archive",
+                if is_deleted { "no" } else { "an older" }
+            ));
+            *world.log.borrow_mut().faults.entry("lost archive file").or_default() += 1;
+            fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("it is writable");
+            for (path, bytes) in contents.into_iter().filter(|_| !is_deleted) {
+                fs::write(path, bytes).expect("the directory is writable");
+            }
+            return;
+        }
+    }
+
+    /// In most runs, waits until a node is down or cut off, so that it misses a change of the policy.
+    async fn await_absence(&self) {
+        let deadline = self.world.now() + self.world.pick(&[0, 40_000, 40_000]);
+        while self.world.now() < deadline && self.world.topology.borrow().is_whole() {
+            pause(500).await;
         }
     }
 
@@ -63,10 +119,12 @@ impl Workload {
 
     async fn change_policy(self: Rc<Self>) {
         let world = &self.world;
-        pause(world.between(20_000, 120_000)).await;
+        pause(world.between(20_000, 100_000)).await;
+        self.await_absence().await;
         self.add_filter("late/+").await;
         self.has_late_filter.set(true);
-        pause(world.between(1_000, 80_000)).await;
+        pause(world.between(1_000, 60_000)).await;
+        self.await_absence().await;
         self.owed.borrow_mut()[DELETED].clear();
         let body = json!({ "filter": TOPICS[DELETED], "since_ms": 0, "until_ms": EPOCH_MS + 2 * SETTLE_MS });
         loop {
@@ -110,7 +168,7 @@ impl Workload {
         }
     }
 
-    /// Judges an export of `node`, and returns it. No more than one disk is lost at a time, so no gap is excused.
+    /// Judges an export of `node`, and returns it. No more than two copies are lost at a time, so no gap is excused.
     async fn audit(&self, node: usize) -> Option<Vec<u8>> {
         let (world, probe) = (&self.world, self.world.probe(node));
         let counts = self.owed.borrow().each_ref().map(Vec::len);
@@ -151,8 +209,7 @@ impl Workload {
             faults.is_empty(),
             &format!("that of node {node} {}", faults.join(", and ")),
         );
-        // A node that was cut off learns of a deletion only with the other settings.
-        if is_undisturbed && self.deleted_at.get().is_some_and(|at| at <= probe.at) {
+        if self.deleted_at.get().is_some_and(|at| at <= probe.at) {
             let observed = format!("node {node} exports readings of {}", TOPICS[DELETED]);
             world.check(Case::Deleted, received[DELETED].end() == 0, &observed);
         }
@@ -183,4 +240,10 @@ impl Workload {
             &observed,
         );
     }
+}
+
+fn read_files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let paths =
+        fs::read_dir(directory).expect("it exists").map(|entry| entry.expect("it is readable").path());
+    paths.map(|path| (path.clone(), fs::read(path).expect("the file is readable"))).collect()
 }
