@@ -5,17 +5,22 @@ use broker_core::ids::NodeId;
 use quorate_common::admin_types::node::Alert;
 use quorate_node::observability::alert_routing::MemberAlerts;
 
-/// The active alerts that this node has relayed to one destination, each with its reporter and its stage.
+/// The alerts that this node has relayed to one destination.
 #[derive(Default)]
-pub(super) struct Relay(Vec<(NodeId, Alert, u64)>);
+pub(super) struct Relay {
+    /// The active alerts, each with its reporter and its stage.
+    active: Vec<(NodeId, Alert, u64)>,
+    /// The resolutions of the last update. They can have overtaken a newer alert that another member has relayed.
+    resolved: Vec<Alert>,
+}
 
 impl Relay {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.active.is_empty()
     }
 
     pub(super) fn active(&self) -> impl Iterator<Item = &Alert> {
-        self.0.iter().map(|(_, alert, _)| alert)
+        self.active.iter().map(|(_, alert, _)| alert)
     }
 
     /// Takes the `members`' latest alerts and destinations, and returns the notifications that this node must
@@ -28,7 +33,8 @@ impl Relay {
     ) -> Vec<Alert> {
         let responding = || members.iter().filter_map(|(node, member)| Some((*node, member.as_ref()?)));
         let first = responding().find(|(_, member)| member.destinations.contains(destination));
-        let (mut former, mut changes) = (std::mem::take(&mut self.0), Vec::new());
+        let (mut former, mut changes) = (std::mem::take(&mut self.active), Vec::new());
+        let resolved = std::mem::take(&mut self.resolved);
         for (node, member) in responding() {
             for alert in &member.reported {
                 let is_same = |other: &Alert| other.is_same(alert);
@@ -37,17 +43,21 @@ impl Relay {
                 if member.destinations.contains(destination) || self.active().any(is_same) {
                     continue;
                 }
-                if relayed.is_some() || first.is_some_and(|(first, _)| first == own) {
+                if relayed.is_some()
+                    || resolved.iter().any(is_same)
+                    || first.is_some_and(|(first, _)| first == own)
+                {
                     let stage = member.stage(alert);
                     changes.extend(relayed.is_none_or(|relayed| relayed < stage).then(|| alert.clone()));
-                    self.0.push((node, alert.clone(), stage));
+                    self.active.push((node, alert.clone(), stage));
                 }
             }
         }
         for (reporter, alert, stage) in former {
             if members.iter().any(|(node, member)| *node == reporter && member.is_none()) {
-                self.0.push((reporter, alert, stage));
+                self.active.push((reporter, alert, stage));
             } else {
+                self.resolved.push(alert.clone());
                 changes.push(alert.resolved());
             }
         }
@@ -71,6 +81,20 @@ mod tests {
             relay.update(NodeId(2), "email", &[(NodeId(1), Some(reporter)), (NodeId(2), Some(own))]).len()
         });
         assert_eq!(relayed, [1, 0, 1, 0, 0, 1]);
+    }
+
+    #[test]
+    fn a_former_relay_corrects_a_resolution_that_may_have_overtaken_the_next_alert() {
+        let mut relay = Relay::default();
+        let sent = [(true, false), (false, true), (true, true)].map(|(is_reported, is_node_2_up)| {
+            let reported = Vec::from_iter(is_reported.then(Alert::default));
+            let reporter = MemberAlerts { reported, ..MemberAlerts::default() };
+            let other = MemberAlerts { destinations: ["email".to_owned()].into(), ..MemberAlerts::default() };
+            let members = [Some(reporter), is_node_2_up.then(|| other.clone()), Some(other)];
+            let members = Vec::from_iter((1..).map(NodeId).zip(members));
+            relay.update(NodeId(3), "email", &members).pop().map(|alert| alert.state)
+        });
+        assert_eq!(sent, [AlertState::Active, AlertState::Resolved, AlertState::Active].map(Some));
     }
 
     #[test]

@@ -52,7 +52,7 @@ impl RetainedScan {
 }
 
 /// Updates the node's list of silence alerts. Returns the notifications that this node must send, those that
-/// it has resent for an earlier reporter, and the condition for the topics beyond the limit of alerts.
+/// it has resent, and the condition for the topics beyond the limit of alerts.
 pub(super) fn update(
     node: &mut dyn AlertHost,
     notifiers: &mut Notifiers,
@@ -63,10 +63,10 @@ pub(super) fn update(
     silence.confirm_sent(&|topic| !notifiers.is_queued(&alert(topic)));
     let SilenceChanges { fired, resent, resolved, unreported, latest_unreported } =
         known_ms.map(|now_ms| silence.evaluate(now_ms, uptime.as_secs() * 1_000)).unwrap_or_default();
-    let resent = Vec::from_iter(resent.into_iter().map(alert));
-    resent.iter().for_each(|alert| notifiers.notify(alert));
     let active = silence.active().map(alert).collect();
     node.alert_tracker().set_replicated(active, known_ms.is_some());
+    let resent = Vec::from_iter(resent.into_iter().map(alert).chain(node.alert_tracker().take_overwritten()));
+    resent.iter().for_each(|alert| notifiers.notify(alert));
     let resolved = resolved.into_iter().map(alert).map(|alert| Alert {
         state: AlertState::Resolved,
         text: format!("resolved: {}", alert.text),

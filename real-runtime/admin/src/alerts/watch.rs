@@ -138,10 +138,10 @@ pub fn watch<H: AlertHost>(
                 notifiers.notify(alert);
             }
             let may_hold = &mut |alert: &Alert| may_hold(&mut *node, &input.health, alert);
-            let notified = [&changes[..], &resent[..]].concat();
+            let notified = [&resent[..], &changes[..]].concat();
             let owed = open_alerts.inherited.update(&notified, may_hold, now);
             owed.iter().for_each(|alert| notifiers.notify(alert));
-            changes.iter().chain(&owed).for_each(|alert| node.alert_tracker().on_notified(alert, now));
+            notified.iter().chain(&owed).for_each(|alert| node.alert_tracker().on_notified(alert, now));
             let active = Vec::from_iter(node.alert_tracker().active());
             notifiers.repeat_resolutions(&active, &node.alert_routing().members);
             open_alerts.save(own, node.alert_tracker(), &notifiers, &inherited, &history_lock);

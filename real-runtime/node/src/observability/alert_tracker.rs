@@ -101,6 +101,8 @@ pub struct AlertTracker {
     /// The active alerts whose state the members replicate.
     replicated: Vec<Alert>,
     reports_replicated: bool,
+    /// The replicated alerts that this node has sent, with the time. `None` if the alert must be sent again.
+    replicated_sent: Vec<(Alert, Option<Instant>)>,
     /// The latest resolutions that this node has sent, with their times, oldest first.
     resolutions: Vec<(Alert, Instant)>,
     priors: Vec<(Alert, Prior)>,
@@ -234,9 +236,18 @@ impl AlertTracker {
         adopted
     }
 
+    /// Returns the replicated alerts whose notification another member has overwritten with a resolution.
+    pub fn take_overwritten(&mut self) -> Vec<Alert> {
+        self.replicated_sent.extract_if(.., |(_, at)| at.is_none()).map(|(alert, _)| alert).collect()
+    }
+
     /// Records a notification that this node sends.
     pub fn on_notified(&mut self, alert: &Alert, now: Instant) {
         self.resolutions.retain(|(other, _)| !other.is_same(alert));
+        self.replicated_sent.retain(|(other, _)| !other.is_same(alert));
+        if alert.state == AlertState::Active && self.replicated.iter().any(|other| other.is_same(alert)) {
+            self.replicated_sent.push((alert.clone(), Some(now)));
+        }
         if alert.state == AlertState::Resolved {
             // Silent topics have a limit of their own, so that many of them displace no other alert.
             let is_silence = |alert: &Alert| alert.alert == "topic_silent";
@@ -264,10 +275,20 @@ impl AlertTracker {
                 entry.sent_at.take_if(|at| ends_prior || *age < now.saturating_since(*at) + OVERTAKING_TIME);
             }
         }
+        for (sent, sent_at) in &mut self.replicated_sent {
+            // The resolution of the same occurrence is right, and its replicated state may still be on its way.
+            let is_earlier = |alert: &Alert| alert.is_same(sent) && alert.since_ms < sent.since_ms;
+            if let Some((_, age)) = resolutions.iter().find(|(alert, _)| is_earlier(alert)) {
+                sent_at.take_if(|at| *age < now.saturating_since(*at) + OVERTAKING_TIME);
+            }
+        }
     }
 
     /// Replaces the alerts that fire and resolve outside this tracker.
     pub fn set_replicated(&mut self, active: Vec<Alert>, is_reporter: bool) {
+        let is_active =
+            |sent: &Alert| active.iter().any(|it| it.is_same(sent) && it.since_ms == sent.since_ms);
+        self.replicated_sent.retain(|(sent, _)| is_active(sent));
         (self.replicated, self.reports_replicated) = (active, is_reporter);
     }
 
@@ -391,6 +412,20 @@ impl Entry {
 #[cfg(test)]
 mod tests {
     use super::{Alert, AlertState, AlertTracker, Condition, Duration, Instant, NodeId, Prior, Scope};
+
+    #[test]
+    fn a_replicated_alert_is_sent_again_if_the_end_of_an_earlier_one_follows_it() {
+        let alert = |since_ms| Alert { since_ms, state: AlertState::Active, ..Alert::default() };
+        let repeated = [(1, 0), (1, 30), (2, 0)].map(|(since_ms, age_s)| {
+            let mut tracker = AlertTracker::default();
+            tracker.set_replicated(vec![alert(2)], true);
+            tracker.on_notified(&alert(2), Instant::from_millis(60_000));
+            let resolutions = [(alert(since_ms).resolved(), Duration::from_secs(age_s))];
+            tracker.on_resolutions(&resolutions, NodeId(1), Instant::from_millis(65_000));
+            tracker.take_overwritten().len()
+        });
+        assert_eq!(repeated, [1, 0, 0]);
+    }
 
     fn down(node: u32) -> Condition {
         let about = format!("node {node}");

@@ -230,6 +230,7 @@ impl Judge {
     fn firing_due(&self, alert: &str, posts: &[&Post], usual: u64) -> Option<u64> {
         let topology = self.world.topology.borrow();
         let last = posts.last().filter(|last| !last.is_active);
+        let mut due = usual;
         if alert.starts_with("topic_silent") {
             let is_new = |node: usize| {
                 topology.hosts[node].stopped_at > 0
@@ -238,22 +239,23 @@ impl Judge {
             let is_forgotten = last.is_some_and(|last| {
                 topology.hosts[last.node].crashes.iter().any(|at| (last.at..last.at + QUEUE_MS).contains(at))
             });
-            return (!is_forgotten).then(|| {
-                usual + if topology.members().into_iter().any(is_new) { RETAINED_SCAN_MS } else { 0 }
-            });
+            if is_forgotten {
+                return None;
+            }
+            due += if topology.members().into_iter().any(is_new) { RETAINED_SCAN_MS } else { 0 };
         }
-        let due = usual
-            + if alert.starts_with("settings_differ") && !topology.cuts.is_empty() { ADOPTION_MS } else { 0 };
+        due +=
+            if alert.starts_with("settings_differ") && !topology.cuts.is_empty() { ADOPTION_MS } else { 0 };
         let Some(last) = last else { return Some(due) };
         // A reporter repeats its alert when it learns that another member has resolved it.
-        match posts
-            .iter()
-            .rfind(|post| post.node != last.node)
-            .filter(|post| post.is_active && self.is_sender_running(post))
-        {
-            Some(rival) => (topology.reaches(rival.node, last.node) && self.is_sender_running(last))
-                .then(|| due.max(last.at + 2 * EVALUATION_MS)),
-            None => Some(due),
+        let repetition_due = due.max(last.at + 2 * EVALUATION_MS);
+        match posts.iter().rfind(|post| post.node != last.node).filter(|post| post.is_active) {
+            Some(rival) if self.is_sender_running(rival) => (topology.reaches(rival.node, last.node)
+                && self.is_sender_running(last))
+            .then_some(repetition_due),
+            // A restarted reporter continues its alert without a notification.
+            Some(rival) if topology.hosts[rival.node].is_up => Some(repetition_due),
+            _ => Some(due),
         }
     }
 

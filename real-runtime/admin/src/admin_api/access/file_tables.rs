@@ -105,7 +105,9 @@ pub(super) async fn watch(server: Rc<Server>) {
         let mut node = server.cluster.node().borrow_mut();
         node.alert_routing().clock_offsets = offsets;
         let now = node.now();
-        for tables in responses.values().flatten() {
+        // This node's own response can be older than its latest notifications.
+        let others = responses.iter().filter(|(member, _)| **member != server.cluster.own_id());
+        for tables in others.filter_map(|(_, tables)| tables.as_ref().ok()) {
             node.alert_tracker().on_resolutions(&tables.alerts.resolutions, server.cluster.own_id(), now);
         }
         let settings = node.settings();
