@@ -51,6 +51,7 @@ impl Workload {
             spawn_local(self.clone().publish(meter));
         }
         spawn_local(self.clone().change_policy());
+        spawn_local(self.clone().remove_a_filter());
         spawn_local(self.clone().lose_a_file());
         for node in 1..=JOINER {
             spawn_local(self.clone().audit_repeatedly(node));
@@ -61,15 +62,30 @@ impl Workload {
     async fn audit_repeatedly(self: Rc<Self>, node: usize) {
         let world = &self.world;
         loop {
-            let due_at = world.now() + world.between(1_000, 40_000);
+            let due_at = world.now() + world.between(1_000, 80_000);
             pause(world.between(50, 500)).await;
-            while world.now() < due_at && world.stable_ms() > RECOVERY_MS {
+            // An export merges and repairs, and could hide a defect. So half of the changes get none.
+            let is_watched = || world.has(&format!("exports after {}", world.topology.borrow().changed_at));
+            while world.now() < due_at && (world.stable_ms() > RECOVERY_MS || !is_watched()) {
                 pause(100).await;
             }
             if world.members().contains(&node) {
                 self.audit(node).await;
             }
         }
+    }
+
+    /// An absent holder loses its session when a filter is removed.
+    async fn remove_a_filter(self: Rc<Self>) {
+        let world = &self.world;
+        self.add_filter("spare").await;
+        pause(world.between(20_000, 160_000)).await;
+        self.await_absence().await;
+        let remove = || api(world.any_node(), "DELETE", "/archive/filter?filter=spare", &Value::Null);
+        while !matches!(remove().await, Some((200 | 404, _))) {
+            pause(1_000).await;
+        }
+        world.note("the archive has lost the filter spare");
     }
 
     /// Deletes the file of one stopped founder, or puts back the file from an earlier stop.
