@@ -69,6 +69,8 @@ fn progress(line: String) -> String {
 async fn start(options: &Options, is_archived: bool) -> Result<Brokers, Failure> {
     let nodes = start_settled(3, options.settle, "").await?;
     if is_archived {
+        // A majority is ready before the last member is linked, and the feature level rises only then.
+        succeed(&mut nodes[0].subcommand("members --config quorate.toml safe-to-stop 1 --wait"))?;
         succeed(&mut nodes[0].subcommand("archive --config quorate.toml add #"))?;
     }
     Ok(nodes)
