@@ -1,7 +1,7 @@
 //! Reads a recorder's database or an archive's file, for an import.
 
-use crate::archive::{ArchiveError, Row, RowPage, RowRange, View};
-use crate::export::{is_archive, scan_file};
+use crate::archive::{ArchiveError, Row, RowPage, View};
+use crate::export::{describe_utc, is_archive, scan_file};
 use quorate_common::admin_types::archive::{ArchiveGap, LATEST_MS};
 use quorate_common::error::Failure;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,14 @@ pub struct ImportSource {
     archive: Option<View>,
 }
 
+/// The result of reading an [`ImportSource`].
+pub struct ImportedFile {
+    /// The gaps of a recorder, or the damage of an archive's file.
+    pub warnings: Vec<String>,
+    /// If the file is a whole copy: the ID of its data set, and the periods that it lacks.
+    pub coverage: Option<(String, Vec<ArchiveGap>)>,
+}
+
 impl ImportSource {
     /// # Errors
     /// If the file is neither a recorder's database nor an archive.
@@ -25,35 +33,30 @@ impl ImportSource {
         Ok(ImportSource { archive: archive.map_err(|error| failure(path, &error))?, path: path.to_owned() })
     }
 
-    /// Passes all readings to `send`, in pages. Returns the gaps of a recorder, as warnings.
+    /// Passes all intact readings to `send`, in pages.
     ///
     /// # Errors
     /// If the file is unreadable, or `send` fails.
     pub fn read(
         &self,
         send: &mut dyn FnMut(Vec<Row>) -> Result<(), Failure>,
-    ) -> Result<Vec<String>, Failure> {
-        let Some(view) = &self.archive else { return self.read_recorded(send) };
-        let mut range = RowRange::ALL;
-        send(view.staged().map_err(|error| failure(&self.path, &error))?)?;
-        loop {
-            let RowPage { rows, next } =
-                view.page(&range, &|_| true).map_err(|error| failure(&self.path, &error))?;
-            send(rows)?;
-            range.after = next;
-            if range.after.is_none() {
-                return Ok(Vec::new());
-            }
+    ) -> Result<ImportedFile, Failure> {
+        let Some(view) = &self.archive else {
+            return Ok(ImportedFile { warnings: self.read_recorded(send)?, coverage: None });
+        };
+        // Read this first, because a node may be adding rows to the file.
+        let mut coverage = view.coverage().map_err(|error| failure(&self.path, &error))?;
+        let lost = view.read_intact(&mut |rows| send(rows).map(|()| true))?;
+        let warning = lost.first().map(|first| {
+            let (path, from) = (self.path.display(), describe_utc(first.from_ms));
+            format!(
+                "{path} is damaged, so some of its readings from {from} on were left out; import another copy"
+            )
+        });
+        if let Some((_, gaps)) = &mut coverage {
+            gaps.extend(lost.into_iter().map(|gap| ArchiveGap { is_final: true, ..gap }));
         }
-    }
-
-    /// If the file is a whole copy: the ID of its data set, and the periods that it lacks.
-    ///
-    /// # Errors
-    /// If the file is unreadable.
-    pub fn coverage(&self) -> Result<Option<(String, Vec<ArchiveGap>)>, Failure> {
-        let Some(view) = &self.archive else { return Ok(None) };
-        view.coverage().map_err(|error| failure(&self.path, &error))
+        Ok(ImportedFile { warnings: warning.into_iter().collect(), coverage })
     }
 
     fn read_recorded(

@@ -85,8 +85,8 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     (login.user, login.password) = (Some(name.clone()), saved.clone());
     if exists && (saved.is_none() || is_refused(&login)?) {
         return Err(Failure::run(format!(
-            "the user {name} exists, and {} lacks its password; name its folder with --folder, or choose another \
-             name",
+            "the user {name} exists, and {} lacks its password; name its folder with --folder, or run \
+             `quorate users remove {name}` and repeat the command for a new password",
             folder.display()
         )));
     }

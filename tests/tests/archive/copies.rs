@@ -76,6 +76,31 @@ fn a_repair_does_not_trust_a_file_that_is_replaced_between_its_pages() {
 }
 
 #[test]
+fn a_damaged_reading_is_never_exported_and_costs_a_single_node_no_other_one() {
+    let mut nodes = start(1, "");
+    publish(&nodes, 1, 0..700, 20);
+    await_copies(&nodes, 1, 1, 700);
+    assert_eq!(exported(&nodes, 1).len(), 700);
+    let file = file_of(&nodes, 1);
+    nodes.stop(1);
+    let mut bytes = fs::read(&file).unwrap();
+    // Free pages can have old copies of the reading.
+    while let Some(reading) = bytes.windows(8).position(|window| window == b"310     ") {
+        bytes[reading] = b'9';
+    }
+    fs::write(&file, bytes).unwrap();
+    nodes.start_nodes(&[1]);
+
+    let export = || nodes.run("export --config 1.toml --format jsonl --raw");
+    export().assert_error(1, "does not match its checksum");
+    let export = poll_until(export, |export| export.status.success());
+    assert_eq!(numbers(&export.stdout), Vec::from_iter((0..700).filter(|number| *number != 310)));
+    assert!(export.stderr.contains("was damaged"), "{}", export.stderr);
+    assert!(nodes.succeed("backup --config 1.toml --archive a.backup").contains("It has 1 gap"));
+    nodes.process(1).expect_log("all copies of the archive may lack readings");
+}
+
+#[test]
 fn at_its_budget_the_archive_has_a_gap_and_an_offline_logger_loses_nothing() {
     let mut nodes = start(3, "archive.size_max_mib = 1\nbacklog.when_full = 'refuse'");
     let mut logger = Client::connect(nodes.address(2), v5("logger").durable());

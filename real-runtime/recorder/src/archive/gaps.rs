@@ -12,7 +12,7 @@ pub fn cause(reason: GapReason) -> &'static str {
         GapReason::NoCopy => "the copy of that time is missing",
         GapReason::NotSubscribed => "a filter was added while the node was away",
         GapReason::SessionLost => "the archive's queue was deleted",
-        GapReason::Restored => "an older state was restored",
+        GapReason::Restored => "an older state was restored, or the disk has lost the latest writes",
         GapReason::QueueFull => "the archive's queue was full",
         GapReason::DiskBudget => "the archive had reached its disk budget",
         GapReason::WrongClock => "readings were stamped by a wrong clock, and had expired on arrival",
@@ -72,10 +72,11 @@ pub(super) fn intersect(own: &[ArchiveGap], theirs: &[ArchiveGap]) -> Vec<Archiv
 
 /// Marks the parts of open gaps in which the archive or a filter was not in effect yet.
 pub(super) fn mark_starts(gaps: &mut Vec<ArchiveGap>, policy: &ArchivePolicy) {
-    let archive = policy.started_ms.map(|started_ms| (GapReason::NoCopy, 0, started_ms));
+    let archive =
+        [GapReason::NoCopy, GapReason::Restored].map(|reason| Some((reason, 0, policy.started_ms?)));
     let filters =
         policy.filters.iter().filter_map(|it| Some((GapReason::NotSubscribed, it.added_ms, it.since_ms?)));
-    for (reason, added_ms, since_ms) in archive.into_iter().chain(filters) {
+    for (reason, added_ms, since_ms) in archive.into_iter().flatten().chain(filters) {
         let mut rests = Vec::new();
         for gap in gaps.iter_mut().filter(|gap| gap.reason == reason && !gap.is_final) {
             if (added_ms.min(since_ms)..=since_ms).contains(&gap.from_ms) {

@@ -59,18 +59,9 @@ impl Row {
         }
     }
 
-    /// Files and other members depend on this function, so it must not change.
     pub(super) fn checksum(&self) -> i32 {
-        let mut hash = Xxh64::new(u64::from(self.qos) << 1 | u64::from(self.retain));
-        hash.update(&self.arrived_ms.to_le_bytes());
-        hash.update(&self.id.to_le_bytes());
-        for part in
-            [self.topic.as_ref(), self.properties.as_deref().unwrap_or_default().as_bytes(), &self.payload]
-        {
-            hash.update(&(part.len() as u64).to_le_bytes());
-            hash.update(part);
-        }
-        hash.digest() as i32
+        let Row { topic, arrived_ms, id, qos, retain, properties, payload } = self;
+        checksum((topic, *arrived_ms, *id), (*qos, *retain), properties.as_deref(), payload)
     }
 
     /// The approximate size in memory.
@@ -80,6 +71,23 @@ impl Row {
             + self.payload.len()
             + self.properties.as_ref().map_or(0, String::len)
     }
+}
+
+/// The checksum of a [`Row`] with these fields. Files and other members depend on it, so it must not change.
+pub(crate) fn checksum(
+    (topic, arrived_ms, id): (&str, i64, i64),
+    (qos, retain): (u8, bool),
+    properties: Option<&str>,
+    payload: &[u8],
+) -> i32 {
+    let mut hash = Xxh64::new(u64::from(qos) << 1 | u64::from(retain));
+    hash.update(&arrived_ms.to_le_bytes());
+    hash.update(&id.to_le_bytes());
+    for part in [topic.as_bytes(), properties.unwrap_or_default().as_bytes(), payload] {
+        hash.update(&(part.len() as u64).to_le_bytes());
+        hash.update(part);
+    }
+    hash.digest() as i32
 }
 
 /// The key of a row.

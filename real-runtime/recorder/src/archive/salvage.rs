@@ -3,20 +3,12 @@
 //! The damaged file is first renamed, so that an interrupted salvage continues at the next start.
 
 use super::error::ArchiveError;
-use super::inventory::HOUR_MS;
-use super::row::RowPage;
 use super::store::{Durability, Store};
-use super::view::{self, View, read_staged};
+use super::view::{self, View};
 use crate::sqlite_files::with_suffix;
-use quorate_common::admin_types::archive::GapReason;
 use rusqlite::Connection;
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-
-/// The length by which a scan first skips damage. It doubles until the scan succeeds.
-const SKIP_MS: i64 = 1_000;
 
 /// The name that the damaged file has after its salvage.
 pub fn damaged_path(path: &Path) -> PathBuf {
@@ -59,71 +51,21 @@ fn salvage(source: &Path, store: &mut Store, now_ms: i64) -> Result<(), ArchiveE
     let old = View { connection: Connection::open(source)? };
     // SQLite then reads a truncated file, and skips the damaged parts of the schema.
     old.connection.execute_batch("PRAGMA writable_schema = ON").or_else(ignore_damage)?;
-    // The new file's own counts would include the staged rows, which the old counts lack.
-    let mut copied = BTreeMap::new();
-    let has_all_staged = match copy_rows(&old, store, &mut copied) {
-        Err(ArchiveError::OverBudget) => false,
-        result => result?,
-    };
-    let connection = &old.connection;
-    match (view::state(connection), view::gaps(connection), view::hours(connection, 0..i64::MAX)) {
-        (Ok(state), Ok(gaps), Ok(hours)) if state.synced_ms > 0 => {
+    let lost = old.read_intact(&mut |rows| match store.insert(&rows, false) {
+        Err(ArchiveError::OverBudget) => Ok(false),
+        result => result.map(|_| true),
+    })?;
+    match (view::state(&old.connection), view::gaps(&old.connection)) {
+        (Ok(state), Ok(gaps)) if state.synced_ms > 0 => {
             (store.state, store.gaps) = (state, gaps);
-            for (hour, digest) in hours {
-                if copied.get(&hour).is_none_or(|count| *count < digest.0) {
-                    let from_ms = hour.saturating_mul(HOUR_MS).clamp(0, now_ms);
-                    store.add_gap(from_ms, (from_ms + HOUR_MS - 1).min(now_ms), GapReason::Damaged);
-                }
-            }
-            if !has_all_staged {
-                store.add_gap(store.state.synced_ms - HOUR_MS, now_ms, GapReason::Damaged);
+            for gap in lost {
+                store.add_gap(gap.from_ms.min(now_ms), gap.to_ms.min(now_ms), gap.reason);
             }
         }
         // The file then counts as new, and vouches for nothing.
         _ => {}
     }
     store.write(|_| Ok(()))
-}
-
-/// Copies all readable rows, and returns whether the staged ones were among them. Counts the merged rows of each
-/// hour in `copied`.
-fn copy_rows(old: &View, store: &mut Store, copied: &mut BTreeMap<i64, i64>) -> Result<bool, ArchiveError> {
-    let mut topics = Vec::<(i64, String)>::new();
-    let mut list = || {
-        for topic in
-            old.connection.prepare("SELECT id, name FROM topics")?.query_map([], |row| row.try_into())?
-        {
-            topics.push(topic?);
-        }
-        Ok(())
-    };
-    list().or_else(ignore_damage)?;
-    for (id, name) in &topics {
-        let (name, mut after, mut skip_ms) = (name.as_str().into(), (0, i64::MIN), SKIP_MS);
-        loop {
-            let (mut rows, mut bytes) = (Vec::new(), 0);
-            let result = old.scan((*id, &name), after, i64::MAX, &mut |row| {
-                bytes += row.bytes();
-                rows.push(row);
-                if bytes < RowPage::BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            });
-            if let Some(last) = rows.last() {
-                (after, skip_ms) = ((last.arrived_ms, last.id), SKIP_MS);
-                store.insert(&rows, false)?;
-                rows.iter().for_each(|row| *copied.entry(row.arrived_ms / HOUR_MS).or_default() += 1);
-            }
-            match (result, after.0.checked_add(skip_ms)) {
-                (Ok(()), _) if bytes >= RowPage::BYTES => {}
-                (Ok(()), _) | (Err(_), None) => break,
-                (Err(_), Some(later_ms)) => {
-                    (after, skip_ms) = ((later_ms, i64::MIN), skip_ms.saturating_mul(2));
-                }
-            }
-        }
-    }
-    let mut rows = Vec::new();
-    let has_all_staged = read_staged(&old.connection, &mut rows).is_ok();
-    store.insert(&rows, false).map(|_| has_all_staged)
 }
 
 /// The comparison of the counts reports the rows that damage has cost.

@@ -209,6 +209,11 @@ impl Store {
         self.gap_version
     }
 
+    /// Differs among all stores that this process has opened.
+    pub fn epoch(&self) -> u64 {
+        self.gap_version >> 40
+    }
+
     /// See [`Summary::is_attached`].
     pub fn is_attached(&self) -> bool {
         self.is_attached

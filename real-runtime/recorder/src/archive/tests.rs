@@ -1,6 +1,7 @@
 use super::{
     ArchiveError, Durability, HOUR_MS, QueueEvent, Row, RowRange, Store, View, open_or_salvage, set_aside,
 };
+use crate::{ImportSource, ImportedFile};
 use broker_core::TopicName;
 use broker_core::codec::QoS;
 use broker_core::ids::{Offset, PacketId, Position, ShardId};
@@ -206,6 +207,20 @@ fn damage_to_any_page_costs_no_row_without_a_gap() {
         let (path, mut damaged) = (dir.path().join(format!("{page}-{}.db", range.start)), bytes.clone());
         damaged[page * 4_096..][range].iter_mut().for_each(|byte| *byte ^= 0x11);
         fs::write(&path, damaged).unwrap();
+        let (mut imported, source) = (Vec::new(), ImportSource::open(&path));
+        let import = source.and_then(|it| {
+            it.read(&mut |rows| {
+                imported.extend(rows);
+                Ok(())
+            })
+        });
+        if let Ok(ImportedFile { warnings, coverage: Some((_, gaps)) }) = import {
+            assert!(imported.iter().all(|row| *row == all[row.id as usize]), "page {page}");
+            let is_covered =
+                |row: &Row| gaps.iter().any(|it| it.overlap_ms(row.arrived_ms, row.arrived_ms + 1) > 0);
+            let mut missing = all.iter().filter(|row| !imported.contains(row));
+            assert!(missing.all(|row| is_covered(row) && !warnings.is_empty()), "page {page}");
+        }
         if let Err(error) = scrub(&path) {
             assert!(matches!(error, ArchiveError::Damaged(_)), "page {page}: {error}");
             set_aside(&path).unwrap();
@@ -222,7 +237,16 @@ fn damage_to_any_page_costs_no_row_without_a_gap() {
         kept_rows.push(kept.len());
     }
     kept_rows.sort_unstable();
-    assert!(kept_rows[0] < all.len() && kept_rows[kept_rows.len() / 4] > all.len() * 3 / 4, "{kept_rows:?}");
+    assert!(kept_rows[0] < all.len() && kept_rows[kept_rows.len() / 4] > all.len() * 9 / 10, "{kept_rows:?}");
+}
+
+#[test]
+fn staged_rows_are_merged_after_a_restart_without_new_readings() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("copy.db");
+    attach(&path, 1, START_MS).record(Vec::from_iter((0..3).map(delivery)), START_MS).unwrap();
+    attach(&path, 1, START_MS).merge().unwrap();
+    assert_eq!(read(&path).len(), 3);
 }
 
 #[test]
@@ -231,8 +255,9 @@ fn staged_rows_do_not_hide_the_loss_of_a_merged_row() {
     let (path, mut all) = (dir.path().join("copy.db"), rows(9, 60));
     let mut store = attach(&path, 1, START_MS);
     store.record(Vec::from_iter((0..20).map(delivery)), START_MS).unwrap();
-    let staged = View::open(&path).unwrap().staged().unwrap();
-    all.iter_mut().for_each(|row| (row.arrived_ms, row.id) = (staged[0].arrived_ms + row.id, 100 + row.id));
+    store.merge().unwrap();
+    let first_ms = read(&path)[0].arrived_ms;
+    all.iter_mut().for_each(|row| (row.arrived_ms, row.id) = (first_ms + row.id, 100 + row.id));
     store.insert(&all, false).unwrap();
     store.record(Vec::from_iter((20..40).map(delivery)), START_MS).unwrap();
     store.connection.execute("UPDATE messages SET payload = 'damaged' WHERE id = 104", []).unwrap();
@@ -244,6 +269,7 @@ fn staged_rows_do_not_hide_the_loss_of_a_merged_row() {
     let covers =
         |gap: &(i64, i64, GapReason)| gap.2 == GapReason::Damaged && (gap.0..=gap.1).contains(&lost_ms);
     assert!(gaps(&store).iter().any(covers), "{:?}", gaps(&store));
+    assert_eq!(read(&path).len(), 48, "only the damaged row is lost");
 }
 
 #[test]

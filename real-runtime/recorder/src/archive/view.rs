@@ -26,6 +26,13 @@ const ROWS: &str = "
     SELECT topic_id, arrived_ms, id, qos, retain, is_text, checksum, properties, payload FROM messages
     WHERE topic_id = ?1 AND (arrived_ms, id) > (?2, ?3) AND arrived_ms < ?4 ORDER BY arrived_ms, id";
 
+/// What a scan does with a row that does not match its checksum.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnDamage {
+    Fail,
+    SkipRow,
+}
+
 /// A reader of an archive's file. It does not see staged rows.
 pub struct View {
     pub(crate) connection: Connection,
@@ -81,6 +88,17 @@ impl View {
     /// Passes the verified rows of one topic to `visit`, from the key `after` to the time `until_ms`.
     pub(crate) fn scan(
         &self,
+        topic: (i64, &ByteString),
+        after: (i64, i64),
+        until_ms: i64,
+        visit: &mut dyn FnMut(Row) -> ControlFlow<()>,
+    ) -> Result<(), ArchiveError> {
+        self.scan_with(OnDamage::Fail, topic, after, until_ms, visit)
+    }
+
+    pub(super) fn scan_with(
+        &self,
+        on_damage: OnDamage,
         (topic_id, topic): (i64, &ByteString),
         after: (i64, i64),
         until_ms: i64,
@@ -94,7 +112,10 @@ impl View {
             if count.is_multiple_of(YIELD_ROWS) {
                 std::thread::yield_now();
             }
-            let row = Row::read(topic, columns)?;
+            let row = match Row::read(topic, columns) {
+                Err(_) if on_damage == OnDamage::SkipRow => continue,
+                row => row?,
+            };
             // A damaged tree could otherwise repeat the same page for ever.
             if std::mem::replace(&mut last, (row.arrived_ms, row.id)) >= (row.arrived_ms, row.id) {
                 return Err(ArchiveError::Damaged("its readings are out of order".to_owned()));
@@ -172,12 +193,6 @@ impl View {
             true => Ok(next),
             false => Err(ArchiveError::Damaged("its readings do not match their counts".to_owned())),
         }
-    }
-
-    /// The rows that have not been merged yet.
-    pub(crate) fn staged(&self) -> Result<Vec<Row>, ArchiveError> {
-        let mut rows = Vec::new();
-        read_staged(&self.connection, &mut rows).map(|()| rows)
     }
 
     /// If the file is a whole copy: the ID of its data set, and the periods that it lacks.

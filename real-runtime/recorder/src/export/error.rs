@@ -21,6 +21,8 @@ pub(super) enum ExportError {
     /// An arrival time is outside the calendar.
     InvalidTime(i64),
     UnorderedIndex,
+    /// A message of an archive does not match its checksum.
+    WrongChecksum,
     /// The database's name no longer refers to the file that was opened.
     Moved,
     /// The output file cannot be created.
@@ -48,6 +50,20 @@ impl ExportError {
         ))
     }
 
+    /// The failure of an export from a running node's copy, which the node repairs itself.
+    pub(super) fn into_node_failure(self) -> Failure {
+        let problem = match self {
+            ExportError::WrongChecksum => "a reading does not match its checksum".to_owned(),
+            ExportError::UnorderedIndex => "its readings are out of order".to_owned(),
+            ExportError::Database(error) => error.to_string(),
+            error => return error.into_failure(Path::new("the archive"), &"the client"),
+        };
+        Failure::run(format!(
+            "cannot read this copy of the archive: {problem}; the node now checks and repairs its file, so try \
+             again later, or use another node"
+        ))
+    }
+
     pub(super) fn into_failure(self, database: &Path, output: &dyn Display) -> Failure {
         let problem = match self {
             ExportError::Consumer(failure) => return failure,
@@ -67,6 +83,11 @@ impl ExportError {
                 format!("{error}; the first argument must be the file that `quorate recorder` writes")
             }
             ExportError::UnorderedIndex => format!("its index is damaged; {REPAIR}"),
+            ExportError::WrongChecksum => {
+                "a reading does not match its checksum; use another copy, or save the intact readings with \
+                 `quorate archive import`"
+                    .to_owned()
+            }
             ExportError::Empty => "the file is empty; start `quorate recorder` with it first".to_owned(),
             ExportError::Database(SchemaError::Sqlite(error)) => format!("{error}; {}", remedy(&error)),
             ExportError::Database(error) => error.to_string(),

@@ -87,7 +87,7 @@ pub fn run_in_node(
     let export =
         Reader::open_own(&request.database).and_then(|it| Export::with_reader(request, it, is_visible));
     let result = export.and_then(|mut export| export.write(output, is_terminal));
-    result.map_err(|error| error.into_failure(Path::new("the archive"), &"the client"))
+    result.map_err(ExportError::into_node_failure)
 }
 
 /// Refuses an `output` that is a database, or part of one. `None` is standard output.

@@ -7,6 +7,7 @@
 use super::error::ExportError;
 use super::reader::Reader;
 use super::time::TimeRange;
+use crate::archive::checksum;
 use broker_core::{TopicFilter, TopicName};
 use rusqlite::{Connection, OptionalExtension as _, Row};
 use std::cmp::Reverse;
@@ -33,6 +34,9 @@ pub(super) const KEYS: &str = "
 /// SQLite can reuse the `id` of a deleted message, so the rest of the key must match too.
 pub(super) const MESSAGE: &str = "
     SELECT qos, retain, properties, payload FROM messages
+    WHERE id = ?1 AND topic_id = ?2 AND arrived_ms = ?3";
+const ARCHIVED_MESSAGE: &str = "
+    SELECT qos, retain, properties, payload, checksum FROM messages
     WHERE id = ?1 AND topic_id = ?2 AND arrived_ms = ?3";
 const STAGED_MESSAGE: &str = "
     SELECT qos, retain, properties, payload FROM recorder_staging
@@ -174,7 +178,8 @@ impl Selection {
                 return Ok(outcome);
             }
             let batch = reader
-                .read(|connection| read_batch(connection, &self.topics, &pending, !reader.is_archive))?;
+                .read(|connection| read_batch(connection, &self.topics, &pending, reader.is_archive))?
+                .ok_or(ExportError::WrongChecksum)?;
             pending.drain(..batch.len());
             outcome.has_messages |= batch.iter().any(Option::is_some);
             outcome.has_deletions |= batch.iter().any(Option::is_none);
@@ -276,15 +281,16 @@ impl<'a> Merge<'a> {
     }
 }
 
-/// Reads the messages of a prefix of `keys`. A deleted message is `None`.
+/// Reads the messages of a prefix of `keys`. A deleted message is `None`. Returns `None` if a message of an archive
+/// does not match its checksum.
 fn read_batch<'a>(
     connection: &Connection,
     topics: &'a [Topic],
     keys: &[(Key, usize)],
-    may_be_staged: bool,
-) -> rusqlite::Result<Vec<Option<Message<'a>>>> {
-    let mut statement = connection.prepare_cached(MESSAGE)?;
-    let (mut batch, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    is_archive: bool,
+) -> rusqlite::Result<Option<Vec<Option<Message<'a>>>>> {
+    let mut statement = connection.prepare_cached(if is_archive { ARCHIVED_MESSAGE } else { MESSAGE })?;
+    let (mut batch, mut bytes, mut is_intact) = (Vec::with_capacity(keys.len()), 0, true);
     for &(key, topic_index) in keys {
         let topic = &topics[topic_index];
         let parameters = [key.id, topic.id, key.arrived_ms];
@@ -293,6 +299,11 @@ fn read_batch<'a>(
                 (row.get(2)?, row.get_ref(3)?.as_bytes()?.to_vec());
             bytes += payload.len() + properties.as_ref().map_or(0, String::len);
             let (qos, retain) = (row.get(0)?, row.get(1)?);
+            if is_archive {
+                let key = (&*topic.name, key.arrived_ms, key.id);
+                is_intact &=
+                    row.get::<_, i32>(4)? == checksum(key, (qos, retain), properties.as_deref(), &payload);
+            }
             Ok(Message {
                 topic: &topic.name,
                 topic_index,
@@ -305,7 +316,7 @@ fn read_batch<'a>(
         };
         // A staged message keeps its `id` when the recorder moves it.
         batch.push(match statement.query_row(parameters, &mut read).optional()? {
-            None if may_be_staged => {
+            None if !is_archive => {
                 connection.prepare_cached(STAGED_MESSAGE)?.query_row(parameters, read).optional()?
             }
             indexed => indexed,
@@ -314,5 +325,5 @@ fn read_batch<'a>(
             break;
         }
     }
-    Ok(batch)
+    Ok(is_intact.then_some(batch))
 }

@@ -5,7 +5,7 @@ use super::disk_reserve;
 use super::progress::ProgressLine;
 use broker_core::ids::NodeId;
 use broker_core::internal::backup::Reader;
-use quorate_common::admin_types::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::{ArchivePolicy, GapReason};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_node::access::archive::policy_in;
@@ -72,7 +72,9 @@ pub(super) fn update(
     if inventory.hours.iter().any(|(hour, digest)| copied.get(hour).map_or(0, |own| own.0) < digest.0)
         && !were_deleted(connection, &copied, &inventory)?
     {
-        return Err(Failure::run("the archive has changed during the backup; repeat the command"));
+        return Err(Failure::run(
+            "the node's file was repaired or replaced during the backup; repeat the command",
+        ));
     }
     store.follow(&inventory).map_err(failed)?;
     File::open(super::parent(path)).and_then(|dir| dir.sync_all()).map_err(|error| failed(error.into()))?;
@@ -81,6 +83,9 @@ pub(super) fn update(
         path.display(),
         counted(store.summary(now_ms).readings, "reading")
     ));
+    let gaps =
+        store.summary(now_ms).gaps.iter().filter(|gap| gap.reason != GapReason::Starting).count() as u64;
+    notes.extend((gaps > 0).then(|| format!("It has {}; see `quorate archive`.", counted(gaps, "gap"))));
     Ok(notes)
 }
 

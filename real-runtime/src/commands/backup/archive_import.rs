@@ -5,8 +5,8 @@ use crate::commands::admin::api::Api;
 use quorate_common::admin_types::archive::{ArchiveStatus, ImportCoverageRequest, Imported, ImportedPage};
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
-use quorate_recorder::ImportSource;
 use quorate_recorder::archive::RowPage;
+use quorate_recorder::{ImportSource, ImportedFile};
 use serde::Serialize;
 use std::path::Path;
 
@@ -36,13 +36,11 @@ pub(in crate::commands) fn run(mut api: Api, path: &Path) -> Result<ImportReport
     let Some(policy) = api.get::<ArchiveStatus>("/archive")?.policy else {
         return Err(Failure::run("the cluster has no archive; start one with `quorate archive add FILTER`"));
     };
-    // Read this first, because a node may be adding rows to the file.
-    let coverage = source.coverage()?;
     let (mut connection, mut report) = (Connection::new(api), ImportReport::default());
     let (mut nodes, mut bytes) = (None::<Vec<u32>>, 0);
     let unfinished =
         |error| Failure::run(format!("the import did not finish: {error}; repeating it adds only the rest"));
-    report.warnings = source.read(&mut |rows| {
+    let ImportedFile { warnings, coverage } = source.read(&mut |rows| {
         let page = RowPage { rows, next: None }.encode();
         let response = connection.post("/archive/import", Some(&page)).map_err(unfinished)?;
         let stored: ImportedPage =
@@ -53,6 +51,7 @@ pub(in crate::commands) fn run(mut api: Api, path: &Path) -> Result<ImportReport
         connection.progress.show("importing the readings", bytes, None);
         Ok(())
     })?;
+    report.warnings = warnings;
     let nodes = nodes.unwrap_or_default();
     let holders = connection.api.get::<ArchiveStatus>("/archive")?.copies;
     let late = holders.iter().filter(|copy| !nodes.contains(&copy.node));

@@ -116,11 +116,12 @@ impl FetchInventory {
             }
             // The file may have been opened again since the barrier.
             let has_passed_barrier = has_passed_barrier && store.is_attached();
-            Ok((store.inventory(has_passed_barrier), has_passed_barrier))
+            Ok((store.inventory(has_passed_barrier), has_passed_barrier, store.epoch()))
         };
-        let (mut inventory, has_passed_barrier) = server.write_archive(read).await?;
-        let epoch = server.archive.copy.epoch.get().map_or_else(super::random_u64, Ok)?;
-        server.archive.copy.epoch.set(Some(epoch));
+        let (mut inventory, has_passed_barrier, epoch) = server.write_archive(read).await?;
+        let first_epoch = server.archive.copy.first_epoch.get().map_or_else(super::random_u64, Ok)?;
+        server.archive.copy.first_epoch.set(Some(first_epoch));
+        let epoch = first_epoch.wrapping_add(epoch);
         if has_passed_barrier {
             inventory.synced_ms = began_ms;
         }

@@ -84,7 +84,6 @@ impl Server {
             tracing::error!(name: "archive_failed", target: "storage", "cannot use the archive in {text}");
         }
         (state.error, state.summary.is_attached) = (Some(text.clone()), false);
-        self.archive.copy.epoch.set(None);
         self.archive.changed.notify_waiters();
         text
     }

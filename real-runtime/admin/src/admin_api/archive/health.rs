@@ -8,11 +8,14 @@ use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
 use quorate_node::observability::alert_tracker::{Condition, Scope};
 use quorate_recorder::archive::{self, HOUR_MS, Summary};
+use quorate_recorder::export::describe_utc;
 use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a copy must be missing or incomplete before its alert fires. A reboot is shorter.
 const ALERT_DELAY: Duration = Duration::from_secs(120);
+/// How long a gap that no copy can fill stays an active alert.
+const GAP_ALERT_DURATION: Duration = Duration::from_secs(60 * 60);
 /// `archive_nearly_full` fires at the first of these numbers of days, and is repeated at the others.
 const DAYS_LEFT_STAGES: [u64; 3] = [30, 7, 1];
 /// With fewer readings, the size of one cannot be estimated.
@@ -109,6 +112,16 @@ fn conditions(server: &Server, policy: &ArchivePolicy, status: Option<&CopyStatu
     } else if let Some(problem) = status.problem.clone().or(difference) {
         let text = format!("this copy of the archive is incomplete: {problem}; see `quorate archive`");
         conditions.push(delayed("archive_incomplete", own, text));
+    }
+    let new_gap = server.archive.observations.borrow().new_gap;
+    if let Some((gap, _)) = new_gap.filter(|(_, found_at)| found_at.elapsed() < GAP_ALERT_DURATION) {
+        let (from, to, cause) =
+            (describe_utc(gap.from_ms), describe_utc(gap.to_ms), archive::cause(gap.reason));
+        let text = format!(
+            "all copies of the archive may lack readings from {from} to {to}, because {cause}; if a backup has \
+             them, load them with `quorate archive import`"
+        );
+        conditions.push(Condition::new("archive_gap", format!("node {own}"), text));
     }
     // The rate of a nearly empty archive can come from one burst.
     if let Some(days) = status.days_left.filter(|_| status.bytes >= status.budget_bytes / 2)

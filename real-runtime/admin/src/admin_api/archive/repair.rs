@@ -1,6 +1,7 @@
 //! Fetches the readings that other members have, and this holder lacks.
 
 use super::calls::{FetchInventory, FetchRows, decode_page};
+use super::health::is_unresolved;
 use super::{TICK, holders, now_ms};
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
@@ -83,7 +84,14 @@ impl Repair {
         }
         server.archive.observations.borrow_mut().differing = differing;
         if has_open_gap && holders(policy).all(|holder| holder == own || self.compared.contains(&holder)) {
+            let gaps = || server.archive.copy.state().summary.gaps.clone();
+            // A spent budget has its own alert.
+            let lost =
+                gaps().into_iter().rfind(|gap| is_unresolved(gap) && gap.reason != GapReason::DiskBudget);
             self.reconcile(server, None).await?;
+            if let Some(gap) = lost.filter(|_| !gaps().iter().any(is_unresolved)) {
+                server.archive.observations.borrow_mut().new_gap = Some((gap, Instant::now()));
+            }
         }
         result
     }

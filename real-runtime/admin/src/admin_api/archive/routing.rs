@@ -10,7 +10,7 @@ use quorate_recorder::archive::{Store, cause};
 use quorate_recorder::export::{TimeRange, describe_utc};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The time limit for the barrier of this node's own copy, before the others are asked.
 const OWN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -108,8 +108,9 @@ pub(in crate::admin_api) async fn choose(server: &Server, range: TimeRange) -> R
 async fn choose_now(server: &Server, range: TimeRange) -> Result<Choice, String> {
     let (own, prepare) =
         (server.cluster.own_id(), Prepare { since_ms: range.since_ms, until_ms: range.until_ms });
-    if let Ok(Some(Readiness { has_lack: false, open_ms: 0, .. })) = prepare.within(server, OWN_TIMEOUT).await
-    {
+    // The salvage of a large file keeps this copy busy for minutes.
+    let readiness = timeout(BARRIER_TIMEOUT, prepare.within(server, OWN_TIMEOUT)).await;
+    if let Ok(Ok(Some(Readiness { has_lack: false, open_ms: 0, .. }))) = readiness {
         return Ok(Choice { node: own, lack: None });
     }
     let (mut ready, mut errors) = (Vec::new(), Vec::new());

@@ -83,8 +83,8 @@ pub(in crate::admin_api) struct LocalCopy {
     pub(in crate::admin_api) location: Location,
     pub(in crate::admin_api) store: Arc<Mutex<Option<Store>>>,
     pub(in crate::admin_api) state: RefCell<CopyState>,
-    /// A random number that changes whenever the file is opened again. It is drawn on first use.
-    pub(in crate::admin_api) epoch: Cell<Option<u64>>,
+    /// Makes the epochs of this process differ from those of an earlier one. It is drawn on first use.
+    pub(in crate::admin_api) first_epoch: Cell<Option<u64>>,
     /// Whether a query has failed, so that the scrub should start now.
     pub(in crate::admin_api) is_suspect: Cell<bool>,
 }
@@ -100,7 +100,7 @@ impl LocalCopy {
             location,
             store: Arc::default(),
             state: RefCell::default(),
-            epoch: Cell::default(),
+            first_epoch: Cell::default(),
             is_suspect: false.into(),
         }
     }

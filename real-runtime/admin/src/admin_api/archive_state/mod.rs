@@ -6,7 +6,7 @@ pub(super) mod queries;
 
 use broker_core::ids::NodeId;
 use futures_util::future::select;
-use quorate_common::admin_types::archive::ArchivePolicy;
+use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy};
 use quorate_common::config::Config;
 use std::cell::RefCell;
 use std::pin::pin;
@@ -26,6 +26,8 @@ pub(super) struct Observations {
     pub(super) repair_error: Option<String>,
     /// The complete copies whose settled hours differ from this one's.
     pub(super) differing: Vec<NodeId>,
+    /// The latest gap that no copy could fill, and when this node has found that out.
+    pub(super) new_gap: Option<(ArchiveGap, Instant)>,
 }
 
 /// The state of the archive's tasks at one node.
