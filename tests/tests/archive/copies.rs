@@ -97,7 +97,9 @@ fn a_damaged_reading_is_never_exported_and_costs_a_single_node_no_other_one() {
     assert_eq!(numbers(&export.stdout), Vec::from_iter((0..700).filter(|number| *number != 310)));
     assert!(export.stderr.contains("was damaged"), "{}", export.stderr);
     assert!(nodes.succeed("backup --config 1.toml --archive a.backup").contains("It has 1 gap"));
-    nodes.process(1).expect_log("all copies of the archive may lack readings");
+    let history =
+        poll_until(|| nodes.succeed("alerts history --config 1.toml"), |it| it.contains("was damaged"));
+    assert_eq!(history.matches("archive_gap").count(), 1, "{history}");
 }
 
 #[test]

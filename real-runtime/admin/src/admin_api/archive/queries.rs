@@ -156,7 +156,7 @@ impl Query {
             ArchiveError::OverBudget => {
                 "the node lacks the disk space to prepare this SQLite copy; select fewer readings, or download CSV".to_owned()
             }
-            error => format!("cannot read the archive: {error}"),
+            error => format!("cannot read the archive: {error}. If the node is repairing its file, try again later"),
         })
     }
 }

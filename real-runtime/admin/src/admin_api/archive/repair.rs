@@ -6,7 +6,7 @@ use super::{TICK, holders, now_ms};
 use crate::admin_api::state::Server;
 use broker_core::ids::NodeId;
 use quorate_common::admin_types::archive::{ArchiveGap, ArchivePolicy, GapReason, LATEST_MS};
-use quorate_recorder::archive::{Digest, HOUR_MS, Inventory, RowPage};
+use quorate_recorder::archive::{Digest, HOUR_MS, Inventory, RowPage, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
@@ -84,14 +84,7 @@ impl Repair {
         }
         server.archive.observations.borrow_mut().differing = differing;
         if has_open_gap && holders(policy).all(|holder| holder == own || self.compared.contains(&holder)) {
-            let gaps = || server.archive.copy.state().summary.gaps.clone();
-            // A spent budget has its own alert.
-            let lost =
-                gaps().into_iter().rfind(|gap| is_unresolved(gap) && gap.reason != GapReason::DiskBudget);
-            self.reconcile(server, None).await?;
-            if let Some(gap) = lost.filter(|_| !gaps().iter().any(is_unresolved)) {
-                server.archive.observations.borrow_mut().new_gap = Some((gap, Instant::now()));
-            }
+            self.finalize_gaps(server).await?;
         }
         result
     }
@@ -123,7 +116,7 @@ impl Repair {
         for mut range in ranges.iter().cloned() {
             loop {
                 let page = server.cluster.call_one(member, &FetchRows(range.clone()), CALL_TIMEOUT).await?;
-                let insert = move |store: &mut quorate_recorder::archive::Store| {
+                let insert = move |store: &mut Store| {
                     let RowPage { rows, next } = decode_page(&page)?;
                     (store.deletions() == deletions)
                         .then(|| store.insert(&rows, false).map(|_| next))
@@ -159,20 +152,38 @@ impl Repair {
         gaps.extend((!is_whole).then_some(unsettled));
         // An open gap needs a whole comparison, because its readings can have any arrival time.
         if is_whole || own.gaps.iter().all(|gap| gap.is_final) {
-            self.reconcile(server, Some(gaps)).await?;
+            self.reconcile(server, gaps).await?;
         }
         self.compared.extend((is_whole && theirs.has_passed_barrier).then_some(member));
         Ok(is_equal || !theirs.is_complete)
     }
 
-    /// Intersects the gaps with `theirs`, or else makes them final. A newer gap needs another round.
-    async fn reconcile(&self, server: &Server, theirs: Option<Vec<ArchiveGap>>) -> Result<(), String> {
+    /// Intersects the gaps with `theirs`. A newer gap needs another round.
+    async fn reconcile(&self, server: &Server, theirs: Vec<ArchiveGap>) -> Result<(), String> {
         let gap_version = self.gap_version;
         server
             .write_archive(move |store| match Some(store.gap_version()) == gap_version {
-                true => store.reconcile(theirs.as_deref(), theirs.is_none()),
+                true => store.reconcile(Some(&theirs), false),
                 false => Ok(()),
             })
             .await
+    }
+
+    /// Makes the open gaps final, unless there is a newer one, and keeps the latest for its alert.
+    async fn finalize_gaps(&self, server: &Server) -> Result<(), String> {
+        let gap_version = self.gap_version;
+        let finalize = move |store: &mut Store| {
+            if Some(store.gap_version()) != gap_version {
+                return Ok(None);
+            }
+            // A spent budget has its own alert.
+            let is_loss = |gap: &ArchiveGap| is_unresolved(gap) && gap.reason != GapReason::DiskBudget;
+            let latest = store.inventory(true).gaps.into_iter().rfind(is_loss);
+            store.reconcile(None, true).map(|()| latest)
+        };
+        if let Some(gap) = server.write_archive(finalize).await? {
+            server.archive.observations.borrow_mut().new_gap = Some((gap, Instant::now()));
+        }
+        Ok(())
     }
 }
