@@ -10,9 +10,9 @@ use broker_core::codec::packet::Publish;
 use quorate_ledger::{Arrival, Sequence};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
+use std::{fs, io};
 use tokio::task::spawn_local;
 
 /// The topic of each meter. The first is deleted during the run, and the filter of the last is added late.
@@ -90,7 +90,7 @@ impl Workload {
 
     /// Deletes the file of one stopped founder, or puts back the file from an earlier stop.
     async fn lose_a_file(self: Rc<Self>) {
-        let (world, mut earlier) = (&self.world, None);
+        let (world, earlier) = (&self.world, self.world.folder.path().join("earlier-archive"));
         let node = world.between(*FOUNDERS.start() as u64, *FOUNDERS.end() as u64) as usize;
         let directory = files::path(world, node, "data/archive");
         let stopped_at = || {
@@ -102,16 +102,18 @@ impl Workload {
             if stopped_at().is_none() || stopped_at() == last_stop || !directory.exists() {
                 continue;
             }
-            last_stop = stopped_at();
-            let Some(contents) = earlier.replace(read_files(&directory)) else { continue };
+            if std::mem::replace(&mut last_stop, stopped_at()).is_none() {
+                copy_files(&directory, &earlier).expect("the directory is writable");
+                continue;
+            }
             world.note(&format!(
                 "fault: node {node} gets {} archive",
                 if is_deleted { "no" } else { "an older" }
             ));
             *world.log.borrow_mut().faults.entry("lost archive file").or_default() += 1;
-            fs::remove_dir_all(&directory).and_then(|()| fs::create_dir(&directory)).expect("it is writable");
-            for (path, bytes) in contents.into_iter().filter(|_| !is_deleted) {
-                fs::write(path, bytes).expect("the directory is writable");
+            fs::remove_dir_all(&directory).expect("the directory is writable");
+            if !is_deleted {
+                copy_files(&earlier, &directory).expect("the directory is writable");
             }
             return;
         }
@@ -258,8 +260,11 @@ impl Workload {
     }
 }
 
-fn read_files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let paths =
-        fs::read_dir(directory).expect("it exists").map(|entry| entry.expect("it is readable").path());
-    paths.map(|path| (path.clone(), fs::read(path).expect("the file is readable"))).collect()
+fn copy_files(source: &Path, target: &Path) -> io::Result<()> {
+    fs::create_dir(target)?;
+    for entry in fs::read_dir(source)? {
+        let entry = entry?;
+        fs::copy(entry.path(), target.join(entry.file_name()))?;
+    }
+    Ok(())
 }

@@ -1,6 +1,5 @@
 //! Barriers, after which a copy has every reading that was acknowledged before, or a gap in its place.
 
-use super::coordinator::confirm_policy;
 use super::{TICK, now_ms};
 use crate::admin_api::archive_state::barriers::{Barriers, Feed};
 use crate::admin_api::state::Server;
@@ -61,7 +60,7 @@ async fn attempt(server: &Server, deadline: Instant) -> Result<(), String> {
     }
     let (began, began_ms) = (Instant::now(), now_ms());
     // A node that has just returned can reach the shards before it learns of a new filter or deletion.
-    let confirmed = timeout_at(deadline, confirm_policy(server)).await;
+    let confirmed = timeout_at(deadline, server.confirm_policy()).await;
     confirmed
         .map_err(|_| "the settings cannot be read, so the cluster may lack a quorum")?
         .map_err(|error| format!("the settings cannot be read: {error}"))?;

@@ -141,12 +141,6 @@ pub(in crate::admin_api) fn new_policy(server: &Server) -> ArchivePolicy {
     }
 }
 
-/// Waits until this node has every change of the policy that was committed before.
-pub(super) async fn confirm_policy(server: &Server) -> Result<(), AdminError> {
-    // An empty change still checks the revision.
-    update(server, &|_| {}).await
-}
-
 /// Commits `change`, which runs again after a concurrent change.
 async fn update(server: &Server, change: &dyn Fn(&mut Option<ArchivePolicy>)) -> Result<(), AdminError> {
     Node::update_settings(server.cluster.node(), |_, settings| {
@@ -282,7 +276,7 @@ async fn limit_queues(server: &Server) -> Result<(), AdminError> {
                  will fetch the readings from another one, or have a gap"
             );
         } else if !policy.holders.contains(&holder.0) {
-            confirm_policy(server).await?;
+            server.confirm_policy().await?;
         }
         if is_too_large || server.archive_policy().is_some_and(|policy| !policy.holders.contains(&holder.0)) {
             delete_session(server, holder).await?;

@@ -24,9 +24,11 @@ use super::archive_state::copy::ArchiveFile;
 use super::state::Server;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
+use broker_core::internal::admin::AdminError;
 use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use quorate_node::access::archive;
+use quorate_node::node::Node;
 use quorate_node::production::ProductionNode;
 use quorate_node::simulation;
 use quorate_node::util::clock;
@@ -47,6 +49,12 @@ impl Server {
             *policy = archive::policy(&settings).map(Rc::new);
         }
         policy.clone().filter(|_| self.archive_obstacle().is_none())
+    }
+
+    /// Waits until this node has every change of the policy that was committed before.
+    async fn confirm_policy(&self) -> Result<(), AdminError> {
+        // An empty change still checks the revision.
+        Node::update_settings(self.cluster.node(), |_, _| Ok((Vec::new(), ()))).await
     }
 
     /// Why the cluster cannot keep an archive.
