@@ -112,6 +112,7 @@ def follow_the_guide() -> None:
 
 
 def check_existing_cluster() -> None:
+    succeed("ssh lab-1 'sudo quorate add-sensor fridge && test -r fridge/sensor.json'")
     refuse(DEPLOY.replace("deploy lab", "deploy lost"), "is not from lost", *HOSTS)
     refuse(f"quorate replace-host lab lab-2 --yes {PASSWORD}", "is running, so it is not replaced", *HOSTS)
     hold = ["ssh", "lab-3", "sudo flock /run/quorate-deploy.lock sh -c 'echo locked; cat'"]
@@ -154,8 +155,6 @@ def check_single_node() -> None:
         program.write(b"\0")
     succeed("quorate upgrade lab --binary rebuilt --yes")
     assert "180.5" in as_root(3, "quorate export /var/lib/quorate-backups/archive-*.db")
-
-    succeed("ssh lab-3 'sudo quorate add-sensor fridge && test -r fridge/sensor.json'")
     report("one host gives a single node")
 
 
