@@ -83,6 +83,8 @@ pub struct Centralized {
     /// that bypass the log.
     rotation: u64,
     last_entry_at: Instant,
+    /// The entry of the last deferred publish.
+    last_deferred: Lsn,
     tick_proposed: bool,
     /// The number of SUBSCRIBE entries that are not committed yet.
     pending_subscribes: u32,
@@ -138,6 +140,7 @@ impl Centralized {
             effects: Vec::new(),
             rotation: 0,
             last_entry_at: now,
+            last_deferred: Lsn(0),
             tick_proposed: false,
             pending_subscribes: 0,
             reports_pending: 0,

@@ -91,6 +91,7 @@ impl Centralized {
                 return false;
             }
             self.group.replace_ticket(place, Ticket::Silent);
+            self.last_deferred = self.group.proposed();
             gateway.remove_uncommitted(conn);
         }
         self.group.defer_sync();
@@ -99,6 +100,10 @@ impl Centralized {
 
     /// Makes the next acknowledgement on `conn` wait for that connection's deferred publishes.
     fn await_deferred_publishes(&mut self, conn: ConnId, session: Attachment, gateway: &mut Gateway) {
+        // This spares each acknowledged publish the search.
+        if self.last_deferred <= self.group.applied() {
+            return;
+        }
         let last = self.deferred_publishes().filter(|(_, publish)| publish.session == session).last();
         if let Some((place, _)) = last {
             self.group.replace_ticket(place, Ticket::Publish { conn, receipt: None });
