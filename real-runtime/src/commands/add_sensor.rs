@@ -187,7 +187,7 @@ fn write_folder(folder: &Path, settings: &Map<String, Value>, ca: Option<&str>) 
     write().map_err(|error| Failure::run(format!("cannot write {}: {error}", folder.display())))
 }
 
-/// On a node, the command needs `sudo`. The user who has called it must be able to copy the folder.
+/// On a node, the command needs `sudo`. The invoking user must be able to copy the folder.
 fn give_to_sudo_user<'a>(folder: &Path, names: impl Iterator<Item = &'a str>) -> io::Result<()> {
     let id = |variable| std::env::var(variable).ok()?.parse().ok();
     let Some(user) = id("SUDO_UID") else { return Ok(()) };

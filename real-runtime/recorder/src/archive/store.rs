@@ -30,6 +30,8 @@ const SETTINGS: &str = "
 /// The cache of topics is cleared at this size.
 const CACHED_TOPICS_MAX: usize = 20_000;
 
+/// The bits of `gap_version` from this position on count the opened stores.
+const EPOCH_SHIFT: u32 = 40;
 /// The first `gap_version` of the next store.
 static OPENED: AtomicU64 = AtomicU64::new(0);
 
@@ -142,7 +144,7 @@ impl Store {
             topics: HashMap::new(),
             state: saved.0.clone(),
             gaps: saved.1.clone(),
-            gap_version: OPENED.fetch_add(1 << 40, Ordering::Relaxed),
+            gap_version: OPENED.fetch_add(1 << EPOCH_SHIFT, Ordering::Relaxed),
             saved,
             changed_hours: BTreeMap::new(),
             staged: (staged.0 as u64, staged.1 as usize),
@@ -211,7 +213,7 @@ impl Store {
 
     /// Differs among all stores that this process has opened.
     pub fn epoch(&self) -> u64 {
-        self.gap_version >> 40
+        self.gap_version >> EPOCH_SHIFT
     }
 
     /// See [`Summary::is_attached`].

@@ -26,7 +26,7 @@ const ROWS: &str = "
     SELECT topic_id, arrived_ms, id, qos, retain, is_text, checksum, properties, payload FROM messages
     WHERE topic_id = ?1 AND (arrived_ms, id) > (?2, ?3) AND arrived_ms < ?4 ORDER BY arrived_ms, id";
 
-/// What a scan does with a row that does not match its checksum.
+/// A scan's handling of a row that does not match its checksum.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum OnDamage {
     Fail,
