@@ -4,7 +4,7 @@
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
 //!
-//! Levels 1 to 5 are released, and must not change. New formats belong to level 6.
+//! Levels 1 to 6 are released, and must not change. New formats belong to level 7.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -20,12 +20,13 @@ impl FeatureLevel {
     /// Sessions are owned by the user who created them, and every stored or transmitted type has
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
-    // Use `SECOND` to `SIXTH` only in tables of format versions. Feature checks use the named constants.
+    // Use `SECOND` to `SEVENTH` only in tables of format versions. Feature checks use the named constants.
     const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     pub(crate) const FIFTH: FeatureLevel = FeatureLevel(5);
     pub(crate) const SIXTH: FeatureLevel = FeatureLevel(6);
+    pub(crate) const SEVENTH: FeatureLevel = FeatureLevel(7);
 
     /// A member records each of its starts, and stays fenced once its data is known to be rolled back.
     /// Depends on the binaries, not on the cluster's level.
@@ -157,7 +158,7 @@ impl FeatureLevel {
     pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;
 
     /// The highest feature level that this build supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel::SIXTH;
+    pub const NEWEST: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// The feature level with the given number.
     pub const fn new(number: u16) -> Self {

@@ -9,13 +9,14 @@ use std::fmt::Debug;
 
 /// Golden files with the encodings introduced at each feature level. The files of released levels
 /// must never change.
-const GOLDEN_FILES: [&str; 6] = [
+const GOLDEN_FILES: [&str; 7] = [
     include_str!("../../../tests/formats/9b8caab.txt"),
     include_str!("../../../tests/formats/level-2.txt"),
     include_str!("../../../tests/formats/level-3.txt"),
     include_str!("../../../tests/formats/level-4.txt"),
     include_str!("../../../tests/formats/level-5.txt"),
     include_str!("../../../tests/formats/level-6.txt"),
+    include_str!("../../../tests/formats/level-7.txt"),
 ];
 
 /// Checks a type against the golden files in `broker-core/tests/formats`: every stored encoding
@@ -58,7 +59,7 @@ pub(crate) fn hold<T: Debug>(
     let missing: Vec<String> = new.iter().map(line).filter(|line| !is_stored(line)).collect();
     assert!(
         missing.is_empty(),
-        "broker-core/tests/formats lacks these lines. Level 5 is released, so they belong in level-6.txt. \
+        "broker-core/tests/formats lacks these lines. Level 6 is released, so they belong in level-7.txt. \
          If there are others of the same name, {CHANGED}:\n{}",
         missing.join("\n")
     );
@@ -177,7 +178,7 @@ fn hex_of(chunks: &[Bytes]) -> String {
 fn released_levels_get_no_new_formats() {
     let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let counts = GOLDEN_FILES.map(|file| file.lines().filter(is_value).count());
-    assert_eq!(counts[..5], [301, 34, 71, 22, 23], "a new format needs a new feature level");
+    assert_eq!(counts[..6], [301, 34, 71, 22, 23, 7], "a new format needs a new feature level");
     assert_eq!(counts.len(), usize::from(FeatureLevel::NEWEST.number()), "each level has a golden file");
 }
 

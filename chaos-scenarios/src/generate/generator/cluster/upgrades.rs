@@ -8,12 +8,13 @@ use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
 /// The newest feature level of each released version, where that is below [`FeatureLevel::NEWEST`].
-const RELEASED: [FeatureLevel; 5] = [
+const RELEASED: [FeatureLevel; 6] = [
     FeatureLevel::FIRST,
     FeatureLevel::OWNED_SESSIONS,
     FeatureLevel::new(3),
     FeatureLevel::new(4),
     FeatureLevel::new(5),
+    FeatureLevel::new(6),
 ];
 
 /// Lets half of the scenarios for several nodes start with older versions. Everything else in these scenarios
