@@ -33,6 +33,12 @@ impl<'n> BridgePort<'n> {
         }
     }
 
+    /// The random ID of the cluster, once it is known, or of a standalone or federated node's data directory.
+    pub fn site_id(self) -> Option<u64> {
+        self.0.update_site();
+        self.0.gateway.admission.site_id()
+    }
+
     /// Replaces all bridges in the next [`Broker::drain`]. A bridge with its former name and key is
     /// undisturbed. With a new key it reconnects, and keeps its queue and counters. A bridge that `entries`
     /// lack stops, and its session remains.

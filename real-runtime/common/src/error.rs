@@ -14,6 +14,7 @@ pub struct Failure {
 enum Kind {
     Usage,
     Run,
+    Partial,
 }
 
 impl Failure {
@@ -27,11 +28,17 @@ impl Failure {
         Failure { kind: Kind::Run, message: message.into() }
     }
 
+    /// A failure after which a part of the result is usable: exit status 3.
+    pub fn partial(message: impl Into<String>) -> Self {
+        Failure { kind: Kind::Partial, message: message.into() }
+    }
+
     /// The exit status of the process.
     pub fn status(&self) -> u8 {
         match self.kind {
             Kind::Usage => 2,
             Kind::Run => 1,
+            Kind::Partial => 3,
         }
     }
 

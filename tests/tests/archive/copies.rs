@@ -96,7 +96,7 @@ fn a_damaged_reading_is_never_exported_and_costs_a_single_node_no_other_one() {
     let export = poll_until(export, |export| export.status.success());
     assert_eq!(numbers(&export.stdout), Vec::from_iter((0..700).filter(|number| *number != 310)));
     assert!(export.stderr.contains("was damaged"), "{}", export.stderr);
-    assert!(nodes.succeed("backup --config 1.toml --archive a.backup").contains("It has 1 gap"));
+    assert!(nodes.succeed("backup --config 1.toml a.backup").contains("It has 1 gap"));
     let history =
         poll_until(|| nodes.succeed("alerts history --config 1.toml"), |it| it.contains("was damaged"));
     assert_eq!(history.matches("archive_gap").count(), 1, "{history}");

@@ -2,6 +2,7 @@
 
 #[cfg(full_campaign)]
 mod access;
+mod backups;
 #[cfg(full_campaign)]
 mod copies;
 #[cfg(full_campaign)]

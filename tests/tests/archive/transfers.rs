@@ -15,8 +15,8 @@ fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
         names.sort();
         names
     };
-    let back_up = || nodes.succeed("backup --config 1.toml --archive --keep 2 saved/");
-    assert!(nodes.succeed("backup --config 1.toml plain.backup").contains("--archive copies them"));
+    let back_up = || nodes.succeed("backup --config 1.toml --keep 2 saved/");
+    assert!(nodes.succeed("backup --config 1.toml --no-archive plain.backup").contains("lacks the readings"));
     for round in 0..3 {
         publish(&nodes, 1, round * 70..(round + 1) * 70, 100);
         assert!(back_up().contains(&format!("with {} readings", (round + 1) * 70)));
@@ -32,7 +32,7 @@ fn rotating_backups_share_one_copy_and_a_restore_brings_it_back() {
     let reading = bytes.windows(4).position(|window| window == b"201 ").expect("the file has this reading");
     bytes[reading] = b'7';
     fs::write(&files("db")[0], bytes).unwrap();
-    let verify = || nodes.run(&format!("backup --verify --archive {}", files("backup")[1].display()));
+    let verify = || nodes.run(&format!("backup --verify {}", files("backup")[1].display()));
     verify().assert_error(1, "damaged");
     assert!(back_up().contains("It was rebuilt"));
     verify().assert_success();

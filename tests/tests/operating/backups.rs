@@ -35,6 +35,29 @@ fn only_a_successful_backup_deletes_older_backups() {
 }
 
 #[test]
+fn the_backups_of_a_lost_node_outlive_the_rotation_of_its_empty_successor() {
+    let dir = Workdir::new();
+    let back_up = || {
+        let output = dir.run("backup --config q.toml --keep 1 saved/").assert_success();
+        let name = output.stdout.split_whitespace().nth(1).and_then(|path| path.strip_prefix("saved/"));
+        (name.expect("the output names the file").to_owned(), output)
+    };
+    let (node, _) = dir.serve("data = 'data'");
+    let (of_lost_node, _) = back_up();
+    node.kill();
+    fs::remove_dir_all(dir.path("data")).expect("the node has stopped");
+    let (node, _) = dir.serve("data = 'data'");
+    let (first, _) = back_up();
+    // A restart continues the data set.
+    node.kill();
+    let _node = dir.serve("data = 'data'");
+    let (_, output) = back_up();
+    assert!(output.stderr.contains(&first) && output.stdout.contains("Deleted 1 older backup"), "{output:?}");
+    assert!(output.stdout.contains(&of_lost_node), "{output:?}");
+    assert_eq!([of_lost_node, first].map(|name| dir.path("saved").join(name).exists()), [true, false]);
+}
+
+#[test]
 fn a_failed_backup_has_an_alert_until_the_next_one_succeeds() {
     let dir = Workdir::new();
     fs::create_dir(dir.path("saved")).expect("the directory is writable");

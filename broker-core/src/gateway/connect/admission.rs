@@ -272,6 +272,10 @@ impl Admission {
         self.site = Some(id);
     }
 
+    pub(crate) fn site_id(&self) -> Option<u64> {
+        self.site
+    }
+
     /// The identifier of this site, as text. Its 48 bits leave room for a name in an MQTT 3.1 client identifier.
     pub(crate) fn site(&self) -> ByteString {
         format!("{:012x}", self.site.unwrap_or_default() & 0xFFFF_FFFF_FFFF).into()

@@ -11,6 +11,19 @@ use quorate_common::config::AclRule;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The key under which a backup names its source. It is not a replicated setting, so a restore skips it.
+const ORIGIN_KEY: &str = "origin";
+
+/// The entry that marks a backup as one of the cluster or standalone node with the random `id`.
+pub fn origin_entry(id: u64) -> (String, Bytes) {
+    (ORIGIN_KEY.to_owned(), encode(&format!("{id:016x}")))
+}
+
+/// The ID of the cluster or standalone node that the exported `entries` come from.
+pub fn origin_in(entries: &[(String, Bytes)]) -> Option<String> {
+    decode(ORIGIN_KEY, &entries.iter().rfind(|(key, _)| key == ORIGIN_KEY)?.1)
+}
+
 /// The number of exported settings of each kind.
 #[derive(Debug, Serialize)]
 pub struct AccessCounts {
@@ -83,7 +96,7 @@ pub fn import(
     let (mut changed, mut notes): (Vec<Entry>, _) = (Vec::new(), Vec::new());
     let (mut overridden, mut removed) = (Vec::new(), Vec::new());
     let mut replaced = BTreeSet::new();
-    for (key, value) in entries {
+    for (key, value) in entries.into_iter().filter(|(key, _)| key != ORIGIN_KEY) {
         if key == rules::KEY {
             changed.extend(import_rules(files, settings, &RuleList::decode(&value), &mut notes));
             continue;

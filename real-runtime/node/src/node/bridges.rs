@@ -51,6 +51,12 @@ struct Socket {
 }
 
 impl<S: Stream> Node<S> {
+    /// See [`BridgePort::site_id`].
+    #[doc(hidden)]
+    pub fn site_id(&mut self) -> Option<u64> {
+        BridgePort::of(&mut *self.broker)?.site_id()
+    }
+
     /// Sets the `[[bridge]]` tables of the configuration file, and runs them with the replicated bridges.
     #[doc(hidden)]
     pub fn set_bridges(&mut self, file: &[BridgeOptions], limits: &Limits) {

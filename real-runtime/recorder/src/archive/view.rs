@@ -202,6 +202,14 @@ impl View {
         gaps.iter_mut().for_each(|gap| gap.is_final = true);
         Ok(state.data_set.map(|id| (id, gaps)))
     }
+
+    /// The time up to which the file has every reading or a gap in its place, if it has ever been complete.
+    ///
+    /// # Errors
+    /// If the file is unreadable.
+    pub fn synced_ms(&self) -> Result<Option<i64>, ArchiveError> {
+        Ok(Some(state(&self.connection)?.synced_ms).filter(|synced_ms| *synced_ms > 0))
+    }
 }
 
 pub(super) fn state(connection: &Connection) -> Result<State, ArchiveError> {

@@ -208,7 +208,7 @@ fn damage_advice(config: &Config) -> String {
         Some(cluster) => replacement_advice(NodeId(cluster.node)),
         None => format!(
             "salvage the readable data with `quorate backup --data {} OUT`, move the directory away, start the \
-             node, and run `quorate restore --config FILE OUT` (docs/guide/backup.md)",
+             node, and run `quorate restore --config FILE OUT` (docs/guide/recovery.md)",
             config.data.display()
         ),
     }

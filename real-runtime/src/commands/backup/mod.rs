@@ -3,6 +3,7 @@
 mod access_files;
 mod archive_copy;
 pub(super) mod archive_import;
+mod archive_salvage;
 mod connection;
 mod disk_reserve;
 mod partial_file;
@@ -18,14 +19,14 @@ use super::admin::render::Format;
 use super::node_selector::ConnectionOptions;
 use super::output::print_line;
 use super::runtime;
-use broker_core::internal::backup::{self, BackupError, Salvage, Summary};
+use broker_core::internal::backup::{self, BackupError, Cluster as _, Salvage, SettingsEntries, Summary};
 use clap::{Args, value_parser};
 use connection::{Connection, SCHEDULED_RETRY_TIMEOUT};
 use disk_reserve::ReservingFile;
 use progress::ProgressLine;
 use quorate_common::error::Failure;
 use quorate_common::sliced_writer::SlicedWriter;
-use quorate_common::{backup_directory, mosquitto_conf, text_file};
+use quorate_common::{mosquitto_conf, text_file};
 use quorate_node::access::{FileAccess, archive, transfer};
 use quorate_node::storage::file_disk::{FileDisk, sync_ancestors};
 use quorate_node::util::clock;
@@ -45,13 +46,16 @@ trait Output: Write + Seek {}
 impl<T: Write + Seek> Output for T {}
 
 /// Back up a running node or cluster, or the data directories of stopped nodes
+///
+/// The readings of the archive go to a second file, archive-ID.db, which all backups in a directory share. If only
+/// that file fails, the backup is kept, and the exit status is 3.
 #[derive(Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     connection: ConnectionOptions,
     /// The backup file, DIR/ for a new file that is named after the time, or - for a pipe
     file: PathBuf,
-    /// With DIR/: verify the new backup, and then delete all but the latest N
+    /// With DIR/: verify the new backup, and then delete all but the latest N of the same data set
     #[arg(
         long,
         value_name = "N",
@@ -59,8 +63,11 @@ pub(crate) struct Options {
         conflicts_with_all = ["data", "verify"]
     )]
     keep: Option<u16>,
-    /// Also update, or verify, a copy of the archive in the same directory; all backups there share it
-    #[arg(long, conflicts_with = "data")]
+    /// Leave out the readings of the archive, which a pipe cannot carry
+    #[arg(long)]
+    no_archive: bool,
+    /// Include the readings of the archive, which is the default
+    #[arg(long, conflicts_with = "no_archive")]
     archive: bool,
     /// Salvage this stopped node's data directory, without changing it; can be repeated
     #[arg(long, value_name = "DIR", conflicts_with_all = ["url", "connection", "verify"])]
@@ -77,86 +84,99 @@ pub(crate) struct Options {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    let mut path = options.file.clone();
-    let (keep, mut notes) = (options.keep.as_ref(), Vec::new());
-    if options.archive && is_standard_stream(&path) {
+    let path = &options.file;
+    if options.archive && is_standard_stream(path) {
         return Err(Failure::usage(
             "--archive needs a file or a directory, because the archive is a second file",
         ));
     }
-    let summary = if options.verify {
-        let summary = verify(&path)?;
-        if let Some(policy) = archive::policy_in(&summary.settings).filter(|_| options.archive) {
-            let copy = archive_copy::path_beside(&path, &policy);
-            archive_copy::verify(&copy)?;
-            notes.push(format!("{} has the archive, and is intact.", copy.display()));
-        }
-        if let Some(dir) = options.extract.as_ref() {
-            access_files::extract(&summary.settings, dir)?;
-        }
-        summary
-    } else if !is_standard_stream(&path) && rotation::is_directory(&path) {
-        let dir = path;
-        path = rotation::next_path(&dir, clock::wall()).map_err(|error| failure(&dir, &error.into()))?;
-        let rotated = take(options, &path).and_then(|summary| {
-            let copied = copy_archive(options, &path, &summary);
-            if let Some(keep) = keep {
-                // Older backups are deleted only once the new backup is durable and readable.
-                verify(&path)?;
-                notes = rotation::prune(&dir, &path, *keep)?;
-            }
-            notes.extend(copied?);
-            if let Some(policy) =
-                archive::policy_in(&summary.settings).filter(|_| options.archive && keep.is_some())
-            {
-                let backups = backup_directory::list(&dir).map_err(|error| failure(&dir, &error.into()))?;
-                let copy = archive_copy::path_beside(&path, &policy);
-                archive_copy::prune(&copy, &policy, backups.first().unwrap_or(&path))?;
-            }
-            Ok(summary)
-        });
-        rotation::mark_outcome(&dir, rotated.is_err());
-        rotated?
-    } else if keep.is_some() {
-        return Err(Failure::usage("--keep needs a directory; end the path with a slash, as in backups/"));
+    if options.verify {
+        check(options, path)
+    } else if !is_standard_stream(path) && rotation::is_directory(path) {
+        let new = rotation::next_path(path, clock::wall()).map_err(|error| failure(path, &error.into()))?;
+        let result = save(options, &new);
+        rotation::mark_outcome(path, result.is_err());
+        result
+    } else if options.keep.is_some() {
+        Err(Failure::usage("--keep needs a directory; end the path with a slash, as in backups/"))
     } else {
-        let summary = take(options, &path)?;
-        notes = copy_archive(options, &path, &summary)?;
-        summary
-    };
-    let verb = if options.verify { "verified" } else { "wrote" };
+        save(options, path)
+    }
+}
+
+/// Verifies the backup at `path`, and the copy of the archive beside it.
+fn check(options: &Options, path: &Path) -> Result<(), Failure> {
+    let (summary, mut notes) = (verify(path)?, Vec::new());
+    if let Some(dir) = options.extract.as_ref() {
+        access_files::extract(&summary.settings, dir)?;
+    }
+    if let Some(policy) = archive::policy_in(&summary.settings) {
+        notes.push(if options.no_archive || is_standard_stream(path) {
+            "The readings of the archive are in a second file, which was not verified.".to_owned()
+        } else {
+            archive_copy::verify(&archive_copy::path_beside(path, &policy)).map_err(|error| {
+                Failure::run(format!("{} is intact, but not its archive: {error}", path.display()))
+            })?
+        });
+    }
+    print_line(&report::render(options.format, &format!("verified {}", path.display()), &summary, notes))
+}
+
+/// Writes a backup to `path`, updates the copy of the archive, and deletes the backups beyond `--keep`.
+fn save(options: &Options, path: &Path) -> Result<(), Failure> {
+    let summary = take(options, path)?;
+    let copied = copy_archive(options, path, &summary);
+    let mut notes = copied.clone().unwrap_or_default();
+    if let Some(keep) = options.keep {
+        // Older backups are deleted only once the new backup is durable and readable.
+        verify(path)?;
+        notes.extend(rotation::rotate(path, &summary.settings, keep, !options.no_archive)?);
+    }
     let lacks_files = !options.data.is_empty() && options.connection.config.is_none();
     let note = "Without --config, the backup lacks the node's password file and [[acl]] rules.";
     notes.extend(lacks_files.then(|| note.to_owned()));
-    let report = report::render(options.format, &format!("{verb} {}", path.display()), &summary, notes);
-    if is_standard_stream(&path) && !options.verify {
+    let report = report::render(options.format, &format!("wrote {}", path.display()), &summary, notes);
+    if is_standard_stream(path) {
         // Standard output has the backup.
         return writeln!(io::stderr(), "{report}").map_err(|error| {
             Failure::run(format!("wrote the backup, but cannot print its summary: {error}"))
         });
     }
-    print_line(&report)
+    print_line(&report)?;
+    let partial = |error| Failure::partial(format!("wrote {}, but not the archive: {error}", path.display()));
+    copied.map(drop).map_err(partial)
 }
 
-/// Updates the copy of the archive beside the new backup at `path`, if that is requested. Returns notes.
+/// Updates the copy of the archive beside the new backup at `path`. Returns notes.
 fn copy_archive(options: &Options, path: &Path, summary: &Summary) -> Result<Vec<String>, Failure> {
     let Some(policy) = archive::policy_in(&summary.settings) else {
         return Ok(Vec::from_iter(options.archive.then(|| "The cluster has no archive.".to_owned())));
     };
-    let copy = archive_copy::path_beside(path, &policy);
-    if !options.archive {
-        let remedy = match options.data.is_empty() {
-            true => "--archive copies them".to_owned(),
-            false => {
-                format!("copy a node's archive/{} beside it", copy.file_name().unwrap_or_default().display())
-            }
-        };
-        return Ok(vec![format!("The backup lacks the readings of the archive; {remedy}.")]);
+    // The archive can have begun since `check_pipe`.
+    if options.no_archive || is_standard_stream(path) {
+        return Ok(vec!["The backup lacks the readings of the archive.".to_owned()]);
     }
-    let copied = connect(options).and_then(|(mut connection, data)| {
-        archive_copy::update(&mut connection, &copy, &policy, data.as_deref())
-    });
-    copied.map_err(|error| Failure::run(format!("wrote {}, but not the archive: {error}", path.display())))
+    let copy = archive_copy::path_beside(path, &policy);
+    if options.data.is_empty() {
+        archive_copy::update(&mut connect(options)?.0, &copy, &policy)
+    } else {
+        archive_salvage::copy(&options.data, options.connection.config.as_deref(), &copy, &policy)
+    }
+}
+
+/// Refuses a backup to a pipe that would omit an archive without the user's consent.
+fn check_pipe(
+    options: &Options,
+    settings: impl FnOnce() -> Result<SettingsEntries, Failure>,
+) -> Result<(), Failure> {
+    if is_standard_stream(&options.file) && !options.no_archive && archive::policy_in(&settings()?).is_some()
+    {
+        return Err(Failure::usage(
+            "a pipe cannot carry the readings of the archive; write the backup to a file, or add --no-archive and \
+             save the readings with `quorate export -o archive.db`",
+        ));
+    }
+    Ok(())
 }
 
 /// Connects to the cluster. Also returns the data directory of the node, if that runs on this host.
@@ -184,15 +204,19 @@ fn take(options: &Options, path: &Path) -> Result<Summary, Failure> {
         getrandom::u64().map_err(|error| Failure::run(format!("cannot get a random number: {error}")))?;
     if !options.data.is_empty() {
         let files = access_files::read(options.connection.config.as_deref())?;
-        return salvage(&options.data, path, id, &files);
+        return salvage(options, path, id, &files);
     }
     let (mut connection, data) = connect(options)?;
+    check_pipe(options, || {
+        runtime::complete(connection.export_settings()).map_err(|error| Failure::run(error.to_string()))
+    })?;
     write_to(path, data.as_deref(), |out| {
         runtime::complete(backup::take(&mut connection, out, id, "a running node or cluster".to_owned()))
     })
 }
 
-fn salvage(dirs: &[PathBuf], path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
+fn salvage(options: &Options, path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
+    let dirs = &options.data;
     let (mut salvage, mut progress) = (Salvage::default(), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
     let mut disks = Vec::new();
@@ -212,6 +236,7 @@ fn salvage(dirs: &[PathBuf], path: &Path, id: u64, files: &FileAccess) -> Result
     let names: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     let origin = (id, clock::wall(), format!("the stopped node in {}", names.join(", ")));
     let settings = transfer::export(files, &salvage.settings());
+    check_pipe(options, || Ok(settings.clone()))?;
     write_to(path, None, |out| {
         salvage.write(&mut disks, out, origin, settings, |bytes| progress.show("writing", bytes, None))
     })

@@ -1,8 +1,16 @@
 //! A directory of backups that are named after their times, of which the oldest can be deleted.
 
+use super::archive_copy;
+use broker_core::internal::backup::{Reader, SettingsEntries};
 use broker_core::time::WallTime;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::backup_directory::{self, FAILURE_MARKER};
 use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_common::noun::counted;
+use quorate_common::output::write_stderr;
+use quorate_common::quantity::format_bytes;
+use quorate_node::access::{archive, transfer};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -21,11 +29,45 @@ pub(super) fn next_path(dir: &Path, now: WallTime) -> io::Result<PathBuf> {
     }
 }
 
-/// Deletes the backups in `dir` that precede `new`, except the latest `keep - 1`. Returns warnings.
+/// The source of a backup's data.
+struct DataSet {
+    /// The ID of the cluster or standalone node. Backups of earlier releases have none.
+    origin: Option<String>,
+    archive: Option<ArchivePolicy>,
+}
+
+impl DataSet {
+    fn of(settings: &SettingsEntries) -> Self {
+        DataSet { origin: transfer::origin_in(settings), archive: archive::policy_in(settings) }
+    }
+
+    /// `None` if the file is unreadable, so that its data set is unknown.
+    fn read(path: &Path) -> Option<Self> {
+        Some(DataSet::of(Reader::new(File::open(path).ok()?).ok()?.settings()))
+    }
+
+    /// A restore into a cluster without an archive passes on the archive's ID, and so continues the data set.
+    fn is_same(&self, other: &DataSet) -> bool {
+        match [self, other].map(|it| it.archive.as_ref().map(|policy| &policy.id)) {
+            [Some(own), Some(theirs)] if own == theirs => true,
+            [None, None] => self.origin == other.origin,
+            _ => self.origin.is_some() && self.origin == other.origin,
+        }
+    }
+}
+
+/// Deletes the backups of the same data set that precede `new`, except the latest `keep - 1`, and if `prunes_archive`
+/// the readings that only those had. `settings` are those of `new`. Returns notes.
 ///
 /// Backups with later names are neither counted nor deleted. Otherwise a clock that was once ahead would
 /// displace all recent backups, and concurrent commands could delete each other's files.
-pub(super) fn prune(dir: &Path, new: &Path, keep: u16) -> Result<Vec<String>, Failure> {
+pub(super) fn rotate(
+    new: &Path,
+    settings: &SettingsEntries,
+    keep: u16,
+    prunes_archive: bool,
+) -> Result<Vec<String>, Failure> {
+    let (dir, own) = (super::parent(new), DataSet::of(settings));
     let failure = |action: &str, path: &Path, error: io::Error| {
         Failure::run(format!(
             "wrote {}, but cannot {action} {}: {error}; check its permissions",
@@ -34,16 +76,75 @@ pub(super) fn prune(dir: &Path, new: &Path, keep: u16) -> Result<Vec<String>, Fa
         ))
     };
     let backups = backup_directory::list(dir).map_err(|error| failure("list", dir, error))?;
-    for old in backups.iter().rev().filter(|path| *path < new).skip(usize::from(keep) - 1) {
-        match fs::remove_file(old) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(failure("delete", old, error)),
-            _ => {}
+    let of_own = |path: PathBuf| DataSet::read(&path).filter(|it| it.is_same(&own)).map(|it| (path, it));
+    let mut kept = Vec::from_iter(backups.into_iter().filter_map(of_own));
+    let surplus = kept.partition_point(|(path, _)| path < new).saturating_sub(usize::from(keep) - 1);
+    let old = Vec::from_iter(kept.drain(..surplus).map(|(path, _)| path));
+
+    let mut notes = Vec::new();
+    if !old.is_empty() {
+        let bytes = format_bytes(total_bytes(&old));
+        write_stderr(&format!("deleting from {}, beyond --keep {keep}: {}\n", dir.display(), names(&old)));
+        for path in &old {
+            match fs::remove_file(path) {
+                Err(error) if error.kind() != ErrorKind::NotFound => {
+                    return Err(failure("delete", path, error));
+                }
+                _ => {}
+            }
+        }
+        notes.push(format!("Deleted {}, with {bytes}.", counted(old.len() as u64, "older backup")));
+    }
+    let later = kept.iter().map(|(path, _)| path).filter(|path| *path > new);
+    notes.extend(
+        later.map(|path| format!("{} has a later time, and is kept. Check the clock.", path.display())),
+    );
+
+    let copy = own.archive.as_ref().map(|policy| archive_copy::path_beside(new, policy));
+    if let Some((copy, current)) = copy.as_ref().zip(own.archive.as_ref())
+        && prunes_archive
+        && copy.exists()
+        && let Some(oldest) =
+            kept.iter().find_map(|(_, it)| it.archive.clone().filter(|it| it.id == current.id))
+    {
+        notes.extend(archive_copy::prune(copy, current, oldest)?);
+    }
+
+    let is_own = |path: &PathBuf| copy.as_ref() == Some(path) || kept.iter().any(|(own, _)| own == path);
+    let mut others = visible_files(dir).map_err(|error| failure("list", dir, error))?;
+    others.retain(|path| !is_own(path));
+    if !others.is_empty() {
+        notes.push(format!(
+            "--keep never deletes or changes these files ({}), which are not among the rotated backups of this data \
+             set: {}.",
+            format_bytes(total_bytes(&others)),
+            names(&others)
+        ));
+    }
+    Ok(notes)
+}
+
+/// The entries of `dir` that are neither hidden nor directories, sorted.
+fn visible_files(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if !entry.file_name().as_encoded_bytes().starts_with(b".") && !entry.file_type()?.is_dir() {
+            files.push(entry.path());
         }
     }
-    let later = backups.iter().filter(|path| *path > new);
-    Ok(later
-        .map(|path| format!("{} has a later time, and is kept. Check the clock.", path.display()))
-        .collect())
+    files.sort();
+    Ok(files)
+}
+
+/// The total size of those `files` that still exist.
+fn total_bytes(files: &[PathBuf]) -> u64 {
+    files.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len()).sum()
+}
+
+fn names(files: &[PathBuf]) -> String {
+    let name = |path: &PathBuf| plain(&path.file_name().unwrap_or_default().to_string_lossy()).to_string();
+    Vec::from_iter(files.iter().map(name)).join(", ")
 }
 
 /// Records in `dir` whether the latest backup has failed, for the node's alert.

@@ -206,8 +206,13 @@ admin() {
 take_backup() {
     [ -d "$state-backups" ] || install -d -o "$(unit User)" -m 700 "$state-backups"
     # The daily backups' copy of the archive is updated, which needs little space. No other copy is begun.
-    archive=$(find "$state-backups" -maxdepth 1 -name 'archive-*.db')
-    as_service "$program" backup --config "$config" ${archive:+--archive} "$state-backups/$1" >/dev/null
+    archive=
+    if [ -n "$(find "$state-backups" -maxdepth 1 -name 'archive-*.db')" ]; then
+        archive=--archive
+    elif "$program" backup --help | grep -q -e --no-archive; then
+        archive=--no-archive
+    fi
+    as_service "$program" backup --config "$config" ${archive:+"$archive"} "$state-backups/$1" >/dev/null
     echo "$state-backups/$1"
 }
 

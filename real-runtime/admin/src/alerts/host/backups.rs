@@ -59,8 +59,8 @@ pub(super) fn conditions(own: NodeId, options: &BackupSection, now: SystemTime) 
     let mut conditions = Vec::new();
     if options.directory.join(FAILURE_MARKER).exists() {
         let text = format!(
-            "the latest backup into {dir} has failed; the command's output has the cause, such as `journalctl -u \
-             quorate-backup`"
+            "the latest backup into {dir} has failed, or lacks the archive; the command's output has the cause, \
+             such as `journalctl -u quorate-backup`"
         );
         conditions.push(here("backup_failed", text));
     }

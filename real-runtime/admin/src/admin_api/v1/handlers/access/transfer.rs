@@ -20,8 +20,9 @@ use serde_json::json;
 use std::cell::Cell;
 
 pub(in crate::admin_api::v1) async fn export(call: Call, (): (), (): ()) -> Result<Bytes, ApiError> {
-    let node = call.node().borrow();
-    let entries = transfer::export(node.file_access(), &node.settings());
+    let mut node = call.node().borrow_mut();
+    let mut entries = transfer::export(node.file_access(), &node.settings());
+    entries.extend(node.site_id().map(transfer::origin_entry));
     Ok(postcard::to_allocvec(&entries).expect("encoding into memory does not fail").into())
 }
 
