@@ -181,7 +181,7 @@ const TESTS = {
     await page.shows(id, LAB.username, "Offline since", topic, PAYLOAD);
     assert.equal(await countOf("dialog td time"), 1, "the queued message has an age");
     await page.click("Delete");
-    await page.submit("Delete session");
+    assert.match(await page.submit("Delete session"), /with 1 queued message/);
     await page.doesNotList(id);
     assert.equal((await cluster.accepted(id, PERSISTENT)).sessionPresent, false);
   },
@@ -243,7 +243,10 @@ const TESTS = {
     await page.click("Delete");
     await page.submit("Delete message");
     await page.click("Delete by filter");
-    assert.match(await page.submit("Delete messages", { filter: `a/${html("many")}/#` }), /\b60 retained messages/);
+    await page.fill({ filter: `a/${html("many")}/#` });
+    await page.click("Delete messages");
+    await page.shows("This deletes 60 retained messages");
+    assert.match(await page.submit("Delete messages"), /\b60 retained messages/);
     await page.doesNotList(many[0]);
 
     // Retained messages precede a message that is published after the subscription.

@@ -59,6 +59,21 @@ pub fn parse(text: &str) -> Result<u32, &'static str> {
     }
 }
 
+/// Parses the age at which a command deletes data, into seconds. It needs an unambiguous unit, and may be in years.
+pub fn parse_age(text: &str) -> Result<u32, &'static str> {
+    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m")) {
+        return Err("`m` could mean minutes or months; write 6min for six minutes, or 183d for six months");
+    }
+    if !text.contains(char::is_alphabetic) {
+        return Err("add a unit, as in 12h or 30d");
+    }
+    let seconds = match text.strip_suffix('y') {
+        Some(years) => parse(&format!("{years}d")).ok().and_then(|it| it.checked_mul(365)),
+        None => parse(text).ok(),
+    };
+    seconds.ok_or("write a duration with a unit, from 1s to 136y, such as 30min, 12h, 90d or 2y")
+}
+
 /// Parses a signed duration, and returns it as a multiple of `resolution` nanoseconds. It must have a unit.
 pub fn parse_exact(text: &str, resolution: i128) -> Result<i128, ParseError> {
     let (sign, mut rest) = quantity::split_sign(text);
@@ -81,7 +96,7 @@ pub fn parse_exact(text: &str, resolution: i128) -> Result<i128, ParseError> {
 
 #[cfg(test)]
 mod tests {
-    use super::{DAY, MILLISECOND, ParseError, SECOND, format, format_exact, parse, parse_exact};
+    use super::{DAY, MILLISECOND, ParseError, SECOND, format, format_exact, parse, parse_age, parse_exact};
 
     #[test]
     fn durations_have_units_and_bounds() {
@@ -100,6 +115,14 @@ mod tests {
             assert_eq!(parse_exact(text, 1), Err(ParseError::Invalid), "{text}");
         }
         assert_eq!(parse_exact("1.5ms", MILLISECOND), Err(ParseError::TooPrecise));
+    }
+
+    #[test]
+    fn an_age_needs_an_unambiguous_unit() {
+        assert_eq!(["1s", "6min", "1y", "0.5y"].map(parse_age), [1, 360, 31_536_000, 15_768_000].map(Ok));
+        for text in ["6m", "6 M", "1h30m", "6mo", "90", "", "y", "0y", "137y", "1day"] {
+            assert!(parse_age(text).is_err(), "{text}");
+        }
     }
 
     #[test]

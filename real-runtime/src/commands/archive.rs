@@ -5,7 +5,6 @@ use super::admin::api::{AdminOptions, Api, with_query};
 use super::admin::confirm::Confirmation;
 use super::admin::render::{print_result, table};
 use super::backup::archive_import;
-use super::recorder::args::parse_keep;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::archive::{
     ArchiveCopy, ArchiveFilter, ArchiveFilterName, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion,
@@ -18,7 +17,9 @@ use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
 use quorate_node::util::clock;
 use quorate_recorder::archive::cause;
-use quorate_recorder::export::{TimeRange, ambiguous_age_warning, describe_utc, parse_zone};
+use quorate_recorder::export::{
+    TimeRange, ambiguous_age_warning, describe_utc, parse_zone, resolve_local_day,
+};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -49,7 +50,7 @@ enum Action {
         /// The topics, such as 'lab/#'
         filter: String,
         /// Delete readings at this age, such as 90d or 2y [default: never]
-        #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+        #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
         keep: Option<u32>,
         #[command(flatten)]
         confirmation: Confirmation,
@@ -80,9 +81,10 @@ struct DeleteOptions {
     /// Stop before this time; a date means the start of that day [default: now]
     #[arg(long, value_name = "WHEN")]
     until: Option<String>,
-    /// The zone of --since and --until: local, a name such as Europe/Berlin, or +01:00
-    #[arg(long, value_name = "ZONE", default_value = "UTC", allow_hyphen_values = true)]
-    time_zone: String,
+    /// The zone of --since and --until: local, a name such as Europe/Berlin, or +01:00 [default: UTC, but local for
+    /// today and yesterday]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    time_zone: Option<String>,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -162,8 +164,10 @@ fn deletion(options: &DeleteOptions) -> Result<Deletion, Failure> {
             return Err(Failure::usage(ambiguity));
         }
     }
+    let (zone, now) = (time_zone.as_deref(), SystemTime::now());
+    let [since, until] = [since, until].map(|text| resolve_local_day(text.as_deref(), zone, now));
     let range =
-        TimeRange::parse(since.as_deref(), until.as_deref(), &parse_zone(time_zone)?, SystemTime::now())?;
+        TimeRange::parse(since.as_deref(), until.as_deref(), &parse_zone(zone.unwrap_or("UTC"))?, now)?;
     Ok(Deletion {
         filter: filter.clone(),
         since_ms: range.since_ms.max(0),

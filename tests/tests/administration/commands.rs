@@ -83,8 +83,11 @@ fn commands_act_on_the_whole_cluster() {
 
     nodes.run("retained delete lab/+ --config 1.toml").assert_error(2, "6 retained messages");
     assert_eq!(text(&nodes, "retained delete lab/+ --yes"), "deleted 6 retained messages\n");
+    nodes.run("retained delete lab/+ --yes --config 1.toml").assert_error(1, "no retained message matches");
+    nodes.run("sessions discard nobody --yes --config 1.toml").assert_error(1, "nothing was deleted");
+    nodes.run("sessions delete nobody --config 1.toml").assert_error(1, "no session");
     assert_eq!(paged(&nodes, "retained?", "text"), json!(["-21.5"]));
-    assert_eq!(text(&nodes, &format!("sessions delete {HOSTILE} --yes")), "deleted 1 session\n");
+    assert!(text(&nodes, &format!("sessions delete {HOSTILE} --yes")).starts_with("deleted 1 session with "));
     assert_eq!(
         connack(nodes.address(2), v3(HOSTILE).durable()),
         [0, 0],

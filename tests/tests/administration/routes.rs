@@ -188,6 +188,8 @@ fn invalid_requests_are_refused_with_a_reason() {
         ("GET", "retained/message?topic=a/%2B", "", 400, "topic"),
         ("DELETE", "retained", "", 400, "filter"),
         ("DELETE", "retained?filter=", "", 400, "filter"),
+        ("DELETE", "retained?filter=nothing", "", 404, "no retained message"),
+        ("DELETE", "session/dead-letters?id=nobody", "", 404, "no dead letter"),
         ("DELETE", "session?id=nobody", "", 404, "no session"),
         ("POST", "clients/kick", "{}", 400, "select"),
         ("POST", "publish", r#"{"topic": "a"}"#, 400, "payload"),

@@ -46,7 +46,13 @@ fn a_group_is_listed_with_its_queue_whose_drop_is_announced_and_raises_an_alert(
     delete("first --yes").assert_success();
     eventually(|| ask(&nodes, "show last")["groups"][0]["group"]["members"] == 1);
     delete("last").assert_error(2, &format!(" 12 queued messages, including 12 of \"{GROUP}\""));
-    delete("last --yes").assert_success();
+    let deleted = delete("last --yes").assert_success();
+    assert!(
+        deleted.stderr.starts_with("deleting the session of \"last\" with 12 queued"),
+        "{}",
+        deleted.stderr
+    );
+    assert_eq!(deleted.stdout, "deleted 1 session with 12 queued messages\n");
     let alert = next_alert(&mut operator);
     assert!(
         alert.contains("the last member left") && alert.contains("shared subscription \"store"),
@@ -86,12 +92,16 @@ fn selected_offline_sessions_are_deleted_in_bulk() {
         assert_eq!(delete(invalid).status.code(), Some(2), "{invalid}");
     }
     assert!(delete("--offline-for 30 --yes").stderr.contains("add a unit"));
+    assert!(delete("--offline-for 6m --yes").stderr.contains("minutes or months"));
     assert_eq!(ask(&nodes, "delete --prefix probe- --empty --dry-run")["total"], 260);
     for unmet in ["--offline-for 1h", "--user alice", "--search old"] {
-        assert_eq!(ask(&nodes, &format!("delete --prefix probe- {unmet} --yes"))["deleted"], 0);
+        delete(&format!("--prefix probe- {unmet} --yes")).assert_error(1, "nothing was deleted");
     }
     delete("--prefix probe-").assert_error(2, "261 offline sessions with 1 queued message");
-    assert_eq!(ask(&nodes, "delete --prefix probe- --yes"), json!({ "deleted": 261, "skipped": 0 }));
+    assert_eq!(
+        ask(&nodes, "delete --prefix probe- --yes"),
+        json!({ "deleted": 261, "messages": 1, "skipped": 0 })
+    );
     assert_eq!(ask(&nodes, "list --search probe")["total"], 2);
     assert_eq!(ask(&nodes, "delete --offline --yes")["deleted"], 1);
     connected.ping();
@@ -115,7 +125,7 @@ fn a_bulk_deletion_keeps_sessions_that_reconnect_or_appear_during_its_question()
     subscribe_and_leave(&nodes, "new", "lab/#");
     keyboard.write_all(b"y\n").expect("the terminal is open");
     deletion.finish().assert_success();
-    assert!(nodes.read("screen").contains("deleted 1 session; skipped 1"));
+    assert!(nodes.read("screen").contains("deleted 1 session with 0 queued messages; skipped 1"));
     assert_eq!(ask(&nodes, "list")["total"], 2);
     returning.ping();
 }

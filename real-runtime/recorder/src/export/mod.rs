@@ -39,7 +39,9 @@ pub use plot::plot;
 pub use request::Request;
 pub use sample::create_sample;
 pub use table::{Format, Layout};
-pub use time::{TimeRange, ambiguous_age_warning, describe_utc, parse_zone, portable_zone};
+pub use time::{
+    TimeRange, ambiguous_age_warning, describe_utc, parse_zone, portable_zone, resolve_local_day,
+};
 
 use crate::archive::Row;
 use destination::Destination;

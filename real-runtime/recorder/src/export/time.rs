@@ -61,6 +61,15 @@ pub fn ambiguous_age_warning(flag: &str, text: &str) -> Option<String> {
     ))
 }
 
+/// Replaces `today` and `yesterday` by the start of that day on this host's clock, unless the user has named a `zone`.
+/// Any other time is returned unchanged.
+pub fn resolve_local_day(text: Option<&str>, zone: Option<&str>, now: SystemTime) -> Option<String> {
+    let text = text?.trim();
+    let start = || format(parse_ms(text, &TimeZone::system(), now)?, &TimeZone::UTC);
+    let is_local_day = zone.is_none() && matches!(text, "today" | "yesterday");
+    Some(is_local_day.then(start).flatten().unwrap_or_else(|| text.to_owned()))
+}
+
 /// Parses `local`, an IANA name, or an offset.
 ///
 /// # Errors

@@ -98,6 +98,12 @@ impl Api {
         self.json(Method::DELETE, path, None)
     }
 
+    /// Like [`Self::delete`], but returns `None` if the selection matches nothing.
+    pub(crate) fn delete_if_found<R: DeserializeOwned>(&mut self, path: &str) -> Result<Option<R>, Failure> {
+        let response = self.send(Method::DELETE, path, None)?;
+        (response.status != StatusCode::NOT_FOUND).then(|| self.decode(response)).transpose()
+    }
+
     /// Sends `body` as JSON. Pass `&()` to a route without a request body.
     pub(crate) fn post<R: DeserializeOwned>(
         &mut self,
@@ -206,6 +212,11 @@ impl Api {
         body: Option<String>,
     ) -> Result<R, Failure> {
         let response = self.send(method, path, body.map(|body| ("application/json", body.into())))?;
+        self.decode(response)
+    }
+
+    /// The JSON of a successful response, or else the node's error.
+    pub(crate) fn decode<R: DeserializeOwned>(&self, response: Response) -> Result<R, Failure> {
         serde_json::from_slice(&self.success_body(response)?).map_err(|error| {
             Failure::run(format!(
                 "cannot decode the response of {}: {}; use the `quorate` binary of the node's version",

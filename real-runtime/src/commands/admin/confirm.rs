@@ -1,8 +1,12 @@
 //! Asks before a destructive command runs.
+//!
+//! A command that deletes data counts its selection, and fails with [`nothing_matches`] if that is empty. It then
+//! passes the count to [`Confirmation::ask_to_delete`], and finally prints how much it has deleted.
 
 use clap::Args;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
+use quorate_common::output::write_stderr;
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
 
 const ANSWER_BYTES_MAX: u64 = 4 << 10;
@@ -15,7 +19,28 @@ pub(crate) struct Confirmation {
     pub(crate) yes: bool,
 }
 
+/// The failure of a deletion whose selection is empty. `selection` is a phrase such as `retained message matches "a"`.
+pub(crate) fn nothing_matches(selection: &str) -> Failure {
+    Failure::run(format!("no {}; nothing was deleted", plain(selection)))
+}
+
+/// Says on standard error that the deletion of `losses` begins.
+pub(crate) fn announce_deletion(losses: &str) {
+    write_stderr(&format!("deleting {}\n", plain(losses)));
+}
+
 impl Confirmation {
+    /// Asks whether to delete `losses`, a phrase such as `3 retained messages`. With `--yes`, announces them instead.
+    ///
+    /// # Errors
+    /// As for [`Self::ask`].
+    pub(crate) fn ask_to_delete(self, losses: &str) -> Result<(), Failure> {
+        if self.yes {
+            announce_deletion(losses);
+        }
+        self.ask(&format!("delete {losses}"))
+    }
+
     /// Like [`Self::ask`], for a command that scripts have always run without `--yes`. Asks only if both
     /// standard input and standard output are a terminal.
     ///
@@ -25,7 +50,7 @@ impl Confirmation {
         if io::stdin().is_terminal() && io::stdout().is_terminal() { self.ask(action) } else { Ok(()) }
     }
 
-    /// Asks whether to carry out `action`, a phrase such as `delete 3 retained messages`, unless
+    /// Asks whether to carry out `action`, a phrase such as `disconnect 3 clients`, unless
     /// `--yes` is given.
     ///
     /// # Errors

@@ -76,6 +76,12 @@ pub(super) fn ago(seconds: Option<u64>) -> String {
     or_dash(seconds.map(|seconds| format!("{} ago", duration(seconds))))
 }
 
+/// Formats a number of queued messages, which is unknown if a node did not respond.
+pub(super) fn queued_messages(count: Option<u64>) -> String {
+    count
+        .map_or_else(|| "an unknown number of queued messages".to_owned(), |it| counted(it, "queued message"))
+}
+
 pub(super) fn or_dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }

@@ -11,7 +11,6 @@ use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, table};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{self, DEFAULT_PORTS};
-use crate::commands::recorder::args::parse_keep;
 use broker_core::TopicFilter;
 use broker_core::internal::archive::can_record;
 use clap::Args;
@@ -19,6 +18,7 @@ use quorate_common::address::Host;
 use quorate_common::admin_types::archive::ArchiveStatus;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::config::replica_count;
+use quorate_common::duration;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
@@ -49,7 +49,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILTER", default_value = "lab/#", value_parser = parse_filter)]
     archive: String,
     /// Delete archived readings at this age, such as 90d or 2y [default: never]
-    #[arg(long, value_name = "TIME", value_parser = parse_keep)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
     keep: Option<u32>,
     #[command(flatten)]
     binaries: Binaries,

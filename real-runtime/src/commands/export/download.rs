@@ -37,7 +37,7 @@ pub(super) fn run(
         Failure::run(format!("cannot write {name}: {error}; check the path and the free space"))
     };
     let mut target = Target::open(output).map_err(unwritable)?;
-    query.selection.time_zone = Some(portable_zone(&options.time_zone)?);
+    query.selection.time_zone = options.time_zone.as_deref().map(portable_zone).transpose()?;
     query.terminal = target.file.is_terminal();
     let path =
         if is_sqlite { database_path(&query)? } else { with_query("/archive/readings", &parameters(&query)) };

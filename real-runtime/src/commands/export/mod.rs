@@ -44,9 +44,10 @@ pub(crate) struct Options {
     /// Stop before this time; a date means the start of that day
     #[arg(long, value_name = "WHEN")]
     until: Option<String>,
-    /// The zone of the output, --since and --until: local, a name such as Europe/Berlin, or +01:00
-    #[arg(long, value_name = "ZONE", default_value = "UTC", alias = "timezone", allow_hyphen_values = true)]
-    time_zone: String,
+    /// The zone of the output, --since and --until: local, a name such as Europe/Berlin, or +01:00 [default: UTC, but
+    /// local for today and yesterday]
+    #[arg(long, value_name = "ZONE", alias = "timezone", allow_hyphen_values = true)]
+    time_zone: Option<String>,
     /// Add a column for each of these JSON fields, such as seq,battery.volts
     #[arg(long, value_name = "NAMES", value_delimiter = ',', alias = "field")]
     fields: Vec<String>,
@@ -163,13 +164,14 @@ fn has_extension(path: &Path, extensions: &[&str]) -> bool {
 }
 
 fn query(options: &Options, filters: Vec<String>, format: FormatName) -> ExportQuery {
+    let (zone, now) = (options.time_zone.as_deref(), SystemTime::now());
     ExportQuery {
         selection: ReadingSelection {
             filter: filters,
             except: options.except.clone(),
-            since: options.since.clone(),
-            until: options.until.clone(),
-            time_zone: Some(options.time_zone.clone()),
+            since: export::resolve_local_day(options.since.as_deref(), zone, now),
+            until: export::resolve_local_day(options.until.as_deref(), zone, now),
+            time_zone: options.time_zone.clone(),
             partial: options.partial,
             verbatim: true,
         },

@@ -30,7 +30,7 @@ pub(crate) struct Options {
     #[arg(value_name = "FILTER|DATABASE", required = true)]
     operands: Vec<String>,
     /// Delete readings that are older than this, such as 12h, 90d or 2y [default: keep all]
-    #[arg(long, value_name = "DURATION", value_parser = parse_keep, conflicts_with = "setup_only")]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse_age, conflicts_with = "setup_only")]
     pub(super) keep: Option<u32>,
     /// Save the login, subscribe and exit; the broker queues the readings from then on
     #[arg(long)]
@@ -109,35 +109,9 @@ impl Options {
     }
 }
 
-/// Parses a retention into seconds. A misread unit would delete readings, so the unit must be unambiguous.
-pub(in crate::commands) fn parse_keep(text: &str) -> Result<u32, &'static str> {
-    if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.eq_ignore_ascii_case("m")) {
-        return Err("`m` could mean minutes or months; write 6min for six minutes, or 183d for six months");
-    }
-    let seconds = match text.strip_suffix('y') {
-        Some(years) => duration::parse(&format!("{years}d")).ok().and_then(|it| it.checked_mul(365)),
-        None if text.contains(char::is_alphabetic) => duration::parse(text).ok(),
-        None => None,
-    };
-    seconds.ok_or("write a duration with a unit, from 1s to 136y, such as 30min, 12h, 90d or 2y")
-}
-
 fn parse_client_id(text: &str) -> Result<String, &'static str> {
     match u16::try_from(text.len()) {
         Ok(1..) => Ok(text.to_owned()),
         _ => Err("a client identifier has 1 to 65535 bytes"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse_keep;
-
-    #[test]
-    fn a_retention_needs_an_unambiguous_unit() {
-        assert_eq!(["1s", "6min", "1y", "0.5y"].map(parse_keep), [1, 360, 31_536_000, 15_768_000].map(Ok));
-        for text in ["6m", "6 M", "1h30m", "6mo", "90", "", "y", "0y", "137y", "1day"] {
-            assert!(parse_keep(text).is_err(), "{text}");
-        }
     }
 }

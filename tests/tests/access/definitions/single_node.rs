@@ -126,7 +126,7 @@ fn tables_reload_and_move_into_the_settings() {
 
     assert!(run("publish lab/a stranded --qos 1").status.success());
     assert!(reload("").contains("queues messages until you run `quorate bridges remove central`"));
-    run("bridges remove central").assert_error(2, "queued messages of the bridge central");
+    run("bridges remove central").assert_error(2, " of the bridge central; pass --yes");
     assert!(run("bridges remove central --yes").stdout.contains("deleted its session $bridge/central"));
     assert_eq!(dir.json("bridges --config 1.toml")["total"], 0);
     run("bridges remove central").assert_error(1, "no bridge is named central");

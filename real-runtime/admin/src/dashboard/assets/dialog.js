@@ -22,12 +22,15 @@ export function closeDialogs() {
  *
  * With `staysOpen`, the result of `run` appears inside the form instead.
  *
+ * With `preview`, the first submission of some values only shows its result, and the second one calls `run`.
+ *
  * @param {{
  *   title: string, text?: string | (string | Node)[], fields?: Node[], submit: string,
  *   isDestructive?: boolean, staysOpen?: boolean, run: (values: Record<string, string>) => Promise<unknown>,
+ *   preview?: (values: Record<string, string>) => Promise<(string | Node)[]>,
  * }} form
  */
-export function openForm({ title, text, fields = [], submit, isDestructive = false, staysOpen = false, run }) {
+export function openForm({ title, text, fields = [], submit, isDestructive = false, staysOpen = false, preview, run }) {
   const error = make("p", { class: "error", role: "alert" });
   const result = make("div", { class: "result", role: "status" });
   const description = text && make("p", { id: `dialog-${++lastId}` }, ...[text].flat());
@@ -37,6 +40,7 @@ export function openForm({ title, text, fields = [], submit, isDestructive = fal
   const form = make("form", description, ...fields, error, result, make("footer", cancel, button));
   const attributes = { role: isDestructive ? "alertdialog" : null, "aria-describedby": description?.id };
   const dialog = openDialog(title, attributes, form);
+  let previewed;
   form.addEventListener("submit", async event => {
     event.preventDefault();
     if (form.ariaBusy) return;
@@ -44,7 +48,14 @@ export function openForm({ title, text, fields = [], submit, isDestructive = fal
     setText(error, "");
     result.replaceChildren();
     try {
-      const outcome = [await run(Object.fromEntries(new FormData(form)))].flat();
+      const values = Object.fromEntries(new FormData(form));
+      if (preview && previewed !== JSON.stringify(values)) {
+        result.append(...(await preview(values)), ` Press “${submit}” again to confirm.`);
+        previewed = JSON.stringify(values);
+        // Enter must not confirm the previewed action by accident.
+        return cancel.focus();
+      }
+      const outcome = [await run(values)].flat();
       if (staysOpen) return result.append(...outcome);
       if (dialog.open) closeDialogs();
       showNotice(...outcome);

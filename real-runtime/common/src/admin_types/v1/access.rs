@@ -24,6 +24,9 @@ pub struct SettingsChanged {
     /// The number of sessions that were deleted with a user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_sessions: Option<u64>,
+    /// The number of messages that were queued for the deleted sessions. Absent if it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_messages: Option<u64>,
     /// Consequences that the administrator may not expect.
     pub warnings: Vec<String>,
 }

@@ -57,7 +57,7 @@ pub struct FilterQuery {
 }
 
 /// The result of deleting retained messages.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RetainedDeleted {
     pub deleted: u64,
     /// The number of further matching messages. Repeat the request to delete them.

@@ -92,6 +92,20 @@ pub struct SessionDetails {
     pub is_complete: bool,
 }
 
+impl SessionDetails {
+    /// The shared subscriptions that have queued messages, and no other member.
+    pub fn ending_groups(&self) -> impl Iterator<Item = &SessionSummary> {
+        self.groups
+            .iter()
+            .filter(|it| it.messages > 0 && it.group.as_ref().is_some_and(|group| group.members == 1))
+    }
+
+    /// The number of queued messages that a deletion of the session drops.
+    pub fn dropped_by_deletion(&self) -> u64 {
+        self.session.messages + self.ending_groups().map(|group| group.messages).sum::<u64>()
+    }
+}
+
 /// A queued message that the client has left unacknowledged on its first delivery and on later ones.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct StuckMessage {
@@ -150,4 +164,7 @@ pub struct SubscriptionDetails {
 pub struct SessionDeleted {
     /// The number of deleted sessions. Only federated nodes can have several with one identifier.
     pub deleted: u64,
+    /// The number of messages that were queued for them, or for groups without another member. Null if a node
+    /// did not respond.
+    pub messages: Option<u64>,
 }

@@ -4,6 +4,7 @@ use super::options::{apply_flags, require_variables, source_path};
 use crate::commands::admin::access::shared::{name_of, print_change};
 use crate::commands::admin::api::{AdminOptions, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::queued_messages;
 use crate::commands::admin::render::{fields, print_result};
 use clap::{Args, Subcommand, value_parser};
 use hyper::{Method, StatusCode};
@@ -172,23 +173,20 @@ fn show(admin: &AdminOptions, name: &str) -> Result<(), Failure> {
 fn remove(admin: &AdminOptions, name: &str, confirmation: Confirmation) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = |discard_queue| with_query("/bridge", &BridgeRemoval { name: name.to_owned(), discard_queue });
-    let mut response = api.send(Method::DELETE, &path(confirmation.yes), None)?;
+    let mut response = api.send(Method::DELETE, &path(false), None)?;
     if response.status == StatusCode::PRECONDITION_FAILED {
         let list = api.list::<Bridge>("/bridges", None)?;
-        let count = match list.items.iter().find(|bridge| bridge.name == name) {
-            Some(bridge) if list.is_complete => bridge.queued_messages.to_string(),
-            _ => "any".to_owned(),
-        };
-        confirmation.ask(&format!("discard {count} queued messages of the bridge {name}"))?;
+        let bridge = list.items.iter().find(|bridge| bridge.name == name && list.is_complete);
+        let losses = queued_messages(bridge.map(|bridge| bridge.queued_messages));
+        confirmation.ask_to_delete(&format!("{losses} of the bridge {name}"))?;
         response = api.send(Method::DELETE, &path(true), None)?;
     }
-    let changed: SettingsChanged = serde_json::from_slice(&api.success_body(response)?).map_err(|error| {
-        Failure::run(format!(
-            "cannot decode the response: {error}; use the `quorate` binary of the node's version"
-        ))
-    })?;
+    let changed: SettingsChanged = api.decode(response)?;
     let summary = match changed.deleted_sessions {
-        Some(_) => format!("removed the bridge {name}, and deleted its session $bridge/{name}"),
+        Some(_) => format!(
+            "removed the bridge {name}, and deleted its session $bridge/{name} with {}",
+            queued_messages(changed.deleted_messages)
+        ),
         None => format!("removed the bridge {name} from the replicated settings"),
     };
     print_change(admin.format, &changed, &summary)

@@ -1,7 +1,7 @@
 //! `quorate bridges dead-letters`, `resend` and `discard`: the messages that a bridge could not forward.
 
-use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::api::{AdminOptions, Api, with_query};
+use crate::commands::admin::confirm::{Confirmation, nothing_matches};
 use crate::commands::admin::listing::{ListLimit, counted, duration, message_row, print_list};
 use crate::commands::admin::render::print_result;
 use clap::{Args, Subcommand};
@@ -32,7 +32,7 @@ pub(super) enum Action {
     },
 }
 
-#[derive(Args, Clone)]
+#[derive(Args)]
 pub(super) struct Target {
     /// The name of the bridge
     bridge: String,
@@ -45,8 +45,13 @@ pub(super) fn execute(admin: &AdminOptions, action: &Action) -> Result<(), Failu
         Action::DeadLetters { bridge, limit } => {
             print(admin, &with_query(PATH, &[("bridge", bridge)]), *limit)
         }
-        Action::Resend(target) => remove(admin, target.clone(), None),
-        Action::Discard { target, confirmation } => remove(admin, target.clone(), Some(*confirmation)),
+        Action::Resend(target) => resend(admin, target),
+        Action::Discard { target, confirmation } => {
+            let mut api = admin.connect()?;
+            let (found, selection) = select(&mut api, target)?;
+            let owner = format!("the bridge \"{}\"", target.bridge);
+            discard(admin, &mut api, &with_query(PATH, &selection), (&found, &owner), *confirmation)
+        }
     }
 }
 
@@ -60,31 +65,51 @@ pub(super) fn print(admin: &AdminOptions, path: &str, limit: ListLimit) -> Resul
     })
 }
 
-/// Resends the selected messages, or discards them after the confirmation `discard`.
-fn remove(
-    admin: &AdminOptions,
-    Target { bridge, id }: Target,
-    discard: Option<Confirmation>,
-) -> Result<(), Failure> {
-    let mut api = admin.connect()?;
-    let resends = discard.is_none();
-    let found: List<DeadLetter> = api.list(&with_query(PATH, &[("bridge", &bridge)]), None)?;
-    if let Some(confirmation) = discard {
-        let count = if id.is_some() { 1 } else { found.total };
-        confirmation.ask(&format!("delete {} of the bridge \"{bridge}\"", counted(count, "dead letter")))?;
-    }
-    // Bound the IDs so that the loop ends: a resent message can be dead-lettered again while it runs.
+/// The dead letters of `target`, and a selection that excludes later ones. A resent message can be dead-lettered
+/// again at once, so the requests would otherwise never end.
+fn select(
+    api: &mut Api,
+    Target { bridge, id }: &Target,
+) -> Result<(List<DeadLetter>, DeadLetterSelection), Failure> {
+    let mut found: List<DeadLetter> = api.list(&with_query(PATH, &[("bridge", bridge)]), None)?;
+    found.items.retain(|stored| id.is_none_or(|id| stored.id == id));
+    found.total = found.items.len() as u64;
     let id_max = Some(found.items.last().map_or(0, |stored| stored.id));
-    let selection = DeadLetterSelection { bridge, id, id_max };
+    Ok((found, DeadLetterSelection { bridge: bridge.clone(), id: *id, id_max }))
+}
+
+fn resend(admin: &AdminOptions, target: &Target) -> Result<(), Failure> {
+    let mut api = admin.connect()?;
+    let (_, selection) = select(&mut api, target)?;
+    remove_all(admin, "queued", &mut || api.post("/bridge/resend", &selection))
+}
+
+/// Deletes the dead letters at `path` after a confirmation. `found` lists them, and `owner` names their bridge or
+/// session.
+pub(super) fn discard(
+    admin: &AdminOptions,
+    api: &mut Api,
+    path: &str,
+    (found, owner): (&List<DeadLetter>, &str),
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    if found.total == 0 && found.is_complete {
+        return Err(nothing_matches(&format!("such dead letter of {owner} exists")));
+    }
+    confirmation.ask_to_delete(&format!("{} of {owner}", counted(found.total, "dead letter")))?;
+    remove_all(admin, "deleted", &mut || api.delete(path))
+}
+
+/// Repeats `request` until no dead letter remains, and prints their number after `verb`.
+fn remove_all(
+    admin: &AdminOptions,
+    verb: &str,
+    request: &mut dyn FnMut() -> Result<DeadLettersRemoved, Failure>,
+) -> Result<(), Failure> {
     let mut total = DeadLettersRemoved { messages: 0, remaining: 1 };
     while total.remaining > 0 {
-        let part: DeadLettersRemoved = match resends {
-            true => api.post("/bridge/resend", &selection)?,
-            false => api.delete(&with_query(PATH, &selection))?,
-        };
+        let part = request()?;
         total = DeadLettersRemoved { messages: total.messages + part.messages, ..part };
     }
-    print_result(admin.format, &total, |total| {
-        format!("{} {}", if resends { "queued" } else { "deleted" }, counted(total.messages, "message"))
-    })
+    print_result(admin.format, &total, |total| format!("{verb} {}", counted(total.messages, "message")))
 }

@@ -6,14 +6,13 @@
 //! unnoticed.
 
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
-use crate::commands::admin::confirm::Confirmation;
-use crate::commands::admin::listing::counted;
+use crate::commands::admin::confirm::{Confirmation, nothing_matches};
+use crate::commands::admin::listing::{counted, queued_messages};
 use crate::commands::admin::render::print_result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::sessions::{SessionSort, SessionSummary, SessionsQuery};
+use quorate_common::admin_types::v1::sessions::{SessionDeleted, SessionSort, SessionSummary, SessionsQuery};
 use quorate_common::duration;
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
@@ -36,7 +35,7 @@ pub(super) struct Selection {
     #[arg(long)]
     offline: bool,
     /// The sessions that have been offline for at least this time, such as 12h or 30d
-    #[arg(long, value_name = "TIME", value_parser = parse_time_with_unit)]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
     offline_for: Option<u32>,
     /// The offline sessions that have no queued messages
     #[arg(long)]
@@ -50,14 +49,6 @@ pub(super) struct Selection {
     /// The offline sessions of this user
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
-}
-
-/// Refuses a bare number: an operator who means 30 days would delete every session after 30 seconds.
-fn parse_time_with_unit(text: &str) -> Result<u32, &'static str> {
-    if !text.contains(char::is_alphabetic) {
-        return Err("add a unit, as in 12h or 30d");
-    }
-    duration::parse(text)
 }
 
 impl Selection {
@@ -97,6 +88,8 @@ impl Selection {
 #[derive(Serialize)]
 struct Report {
     deleted: u64,
+    /// The number of their queued messages, unless a node did not respond.
+    messages: Option<u64>,
     /// The number of selected sessions that have reconnected or ended before their turn.
     skipped: u64,
 }
@@ -126,23 +119,23 @@ pub(super) fn delete(
     let found = find(&mut api, selection)?;
     let mut confirmed = BTreeSet::new();
     confirmed.extend(found.items.iter().map(|session| session.client.as_str()));
-    let (total, mut deleted) = (confirmed.len() as u64, 0);
-    if total > 0 {
-        let losses = format!(
-            "{} with {}, and any shared subscription that has no other member",
-            counted(total, "offline session"),
-            counted(found.items.iter().map(|session| session.messages).sum(), "queued message")
-        );
-        confirmation.ask(&format!("delete {losses}"))?;
-        write_stderr(&format!("deleting {losses}\n"));
-        delete_pages(&mut api, selection, confirmed, &mut deleted).map_err(|error| {
-            Failure::run(format!(
-                "{error}. Deleted {deleted} of {total} sessions; repeat the command for the rest"
-            ))
-        })?;
+    let (total, mut deleted) = (confirmed.len() as u64, Vec::new());
+    if total == 0 {
+        return Err(nothing_matches("offline session meets these conditions"));
     }
-    print_result(admin.format, &Report { deleted, skipped: total - deleted }, |report| {
-        let deleted = format!("deleted {}", counted(report.deleted, "session"));
+    confirmation.ask_to_delete(&format!(
+        "{} with {}, and any shared subscription that has no other member",
+        counted(total, "offline session"),
+        queued_messages(Some(found.items.iter().map(|session| session.messages).sum()))
+    ))?;
+    delete_pages(&mut api, selection, confirmed, &mut deleted).map_err(|error| {
+        let count = deleted.len();
+        Failure::run(format!("{error}. Deleted {count} of {total} sessions; repeat the command for the rest"))
+    })?;
+    let (messages, deleted) = (deleted.iter().map(|it| it.messages).sum(), deleted.len() as u64);
+    print_result(admin.format, &Report { deleted, messages, skipped: total - deleted }, |report| {
+        let deleted =
+            format!("deleted {} with {}", counted(report.deleted, "session"), queued_messages(messages));
         match report.skipped {
             0 => deleted,
             skipped => format!("{deleted}; skipped {skipped} that reconnected or ended meanwhile"),
@@ -150,12 +143,12 @@ pub(super) fn delete(
     })
 }
 
-/// Deletes the `confirmed` sessions that are still selected, and counts them in `deleted`.
+/// Deletes the `confirmed` sessions that are still selected, and appends the results to `deleted`.
 fn delete_pages(
     api: &mut Api,
     selection: &Selection,
     mut confirmed: BTreeSet<&str>,
-    deleted: &mut u64,
+    deleted: &mut Vec<SessionDeleted>,
 ) -> Result<(), Failure> {
     let mut connections = (0..CONNECTIONS).map(|_| api.try_clone()).collect::<Result<Vec<_>, _>>()?;
     let mut query = SessionsQuery { limit: Some(PAGE_SESSIONS), ..selection.query() };
@@ -163,13 +156,13 @@ fn delete_pages(
         let page = api.get(&with_query("/sessions", &query))?;
         let mut sessions = selection.filter(&page)?;
         sessions.retain(|session| confirmed.remove(session.client.as_str()));
-        let mut counts = [0; CONNECTIONS];
+        let mut results = [const { Vec::new() }; CONNECTIONS];
         let result = thread::scope(|scope| {
             let chunks = sessions.chunks(sessions.len().div_ceil(CONNECTIONS).max(1));
             let mut workers = Vec::new();
-            for ((chunk, api), count) in chunks.zip(&mut connections).zip(&mut counts) {
+            for ((chunk, api), results) in chunks.zip(&mut connections).zip(&mut results) {
                 let worker =
-                    thread::Builder::new().spawn_scoped(scope, move || delete_each(api, chunk, count));
+                    thread::Builder::new().spawn_scoped(scope, move || delete_each(api, chunk, results));
                 workers.push(worker.map_err(|error| {
                     Failure::run(format!(
                         "cannot start a thread: {error}; check the resource limits (ulimit -a)"
@@ -178,7 +171,7 @@ fn delete_pages(
             }
             workers.into_iter().try_for_each(|worker| worker.join().expect("a request does not panic"))
         });
-        *deleted += counts.iter().sum::<u64>();
+        deleted.extend(results.into_iter().flatten());
         query.cursor = page.next_cursor;
         if result.is_err() || query.cursor.is_none() || confirmed.is_empty() {
             return result;
@@ -186,14 +179,16 @@ fn delete_pages(
     }
 }
 
-fn delete_each(api: &mut Api, sessions: &[SessionSummary], deleted: &mut u64) -> Result<(), Failure> {
+fn delete_each(
+    api: &mut Api,
+    sessions: &[SessionSummary],
+    deleted: &mut Vec<SessionDeleted>,
+) -> Result<(), Failure> {
     for session in sessions {
-        let response = api.send(Method::DELETE, &with_query("/session", &[("id", &session.client)]), None)?;
         // The session may have expired since its page was read.
-        if response.status != StatusCode::NOT_FOUND {
-            api.success_body(response)?;
-            *deleted += 1;
-        }
+        deleted.extend(
+            api.delete_if_found::<SessionDeleted>(&with_query("/session", &[("id", &session.client)]))?,
+        );
     }
     Ok(())
 }

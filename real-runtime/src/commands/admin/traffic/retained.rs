@@ -1,7 +1,7 @@
 //! `quorate retained`: lists, shows and deletes retained messages.
 
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::{Confirmation, nothing_matches};
 use crate::commands::admin::listing::{ListLimit, MESSAGE_HEADER, counted, message_row, or_dash, print_list};
 use crate::commands::admin::render::{fields, print_result};
 use broker_core::time::WallTime;
@@ -72,15 +72,15 @@ fn delete(admin: &AdminOptions, filter: &str, confirmation: Confirmation) -> Res
     let query = FilterQuery { filter: filter.to_owned() };
     let path = with_query("/retained", &query);
     let found: List<MessageDetails> = api.list(&path, Some(1))?;
-    confirmation.ask(&format!(
-        "delete {} matching \"{}\"",
-        counted(found.total, "retained message"),
-        query.filter
-    ))?;
+    if found.total == 0 && found.is_complete {
+        return Err(nothing_matches(&format!("retained message matches \"{filter}\"")));
+    }
+    confirmation
+        .ask_to_delete(&format!("{} matching \"{filter}\"", counted(found.total, "retained message")))?;
     let mut result: RetainedDeleted = api.delete(&path)?;
     // Stop at the initial count, so that the loop ends even if clients keep publishing retained messages.
     while result.remaining > 0 && result.deleted < found.total {
-        let next: RetainedDeleted = api.delete(&path)?;
+        let next: RetainedDeleted = api.delete_if_found(&path)?.unwrap_or_default();
         result = RetainedDeleted { deleted: result.deleted + next.deleted, ..next };
     }
     print_result(admin.format, &result, |result| {

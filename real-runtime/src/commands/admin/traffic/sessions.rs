@@ -3,15 +3,16 @@
 use super::dead_letters;
 use super::offline_sessions::{self, Selection};
 use crate::commands::admin::api::{AdminOptions, with_query};
-use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::confirm::{Confirmation, announce_deletion};
 use crate::commands::admin::listing::{
     self, ClientId, INCOMPLETE, ListLimit, MESSAGE_HEADER, counted, duration, message_row, or_dash,
-    print_list,
+    print_list, queued_messages,
 };
 use crate::commands::admin::render::{fields, print_result, table};
 use clap::{Args, Subcommand};
+use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
-use quorate_common::admin_types::v1::bridges::{DeadLetter, DeadLettersRemoved};
+use quorate_common::admin_types::v1::bridges::DeadLetter;
 use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::sessions::{
     SessionDeleted, SessionDetails, SessionSummary, SkipRequest, Skipped, StuckMessage,
@@ -183,40 +184,45 @@ fn describe_stuck(stuck: &StuckMessage) -> String {
 fn delete(admin: &AdminOptions, id: &str, confirmation: Confirmation) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = with_query("/session", &IdQuery { id: id.to_owned() });
-    // A session can be deleted although a node does not answer. The deletion reports a missing session.
-    let details = api.get::<SessionDetails>(&path).ok();
+    let response = api.send(Method::GET, &path, None)?;
+    // A session can be deleted although a node does not answer.
+    let is_unknown = response.status == StatusCode::SERVICE_UNAVAILABLE;
+    let details: Option<SessionDetails> = (!is_unknown).then(|| api.decode(response)).transpose()?;
     if details.as_ref().is_some_and(|details| details.session.group.is_some()) {
         return Err(Failure::run(
             "this is a shared subscription, which ends with its last member; delete the sessions of the \
              members that `quorate sessions show` names",
         ));
     }
-    let (count, losses) =
-        details.as_ref().map_or_else(|| (0, "an unknown number of queued messages".to_owned()), losses);
-    confirmation.ask(&format!("delete the session of \"{id}\" and drop {losses}"))?;
-    if confirmation.yes && count > 0 {
-        eprintln!("dropping {}", plain(&losses));
-    }
+    let losses = details.as_ref().map_or_else(|| queued_messages(None), losses);
+    confirmation.ask_to_delete(&format!("the session of \"{id}\" with {losses}"))?;
     let result: SessionDeleted = api.delete(&path)?;
-    print_result(admin.format, &result, |result| format!("deleted {}", counted(result.deleted, "session")))
+    print_result(admin.format, &result, |result| {
+        format!("deleted {} with {}", counted(result.deleted, "session"), queued_messages(result.messages))
+    })
 }
 
-/// Counts and describes the messages that end with a session: its own, and those of the groups that have no
-/// other member.
-fn losses(details: &SessionDetails) -> (u64, String) {
-    let is_last = |summary: &&SessionSummary| summary.group.as_ref().is_some_and(|group| group.members == 1);
-    let groups = || details.groups.iter().filter(is_last).filter(|group| group.messages > 0);
-    let total = details.session.messages + groups().map(|group| group.messages).sum::<u64>();
+/// Describes the messages that end with a session: its own, and those of the groups that have no other member.
+fn losses(details: &SessionDetails) -> String {
     let bound = if details.is_complete { "" } else { "at least " };
-    let mut text = format!("{bound}{}", counted(total, "queued message"));
-    for SessionSummary { client, messages, .. } in groups() {
+    let mut text = format!("{bound}{}", queued_messages(Some(details.dropped_by_deletion())));
+    for SessionSummary { client, messages, .. } in details.ending_groups() {
         text += &format!(", including {messages} of \"{client}\", whose last member it is");
     }
-    (total, text)
+    text
 }
 
 fn skip(admin: &AdminOptions, request: &SkipRequest) -> Result<(), Failure> {
-    let skipped: Skipped = admin.connect()?.post("/session/skip", request)?;
+    let mut api = admin.connect()?;
+    if request.discard {
+        let details: SessionDetails =
+            api.get(&with_query("/session", &IdQuery { id: request.id.clone() }))?;
+        if let Some(stuck) = details.stuck_on {
+            let topic = stuck.message.map(|message| format!(" on {}", message.topic)).unwrap_or_default();
+            announce_deletion(&format!("1 message{topic} from the queue of \"{}\"", request.id));
+        }
+    }
+    let skipped: Skipped = api.post("/session/skip", request)?;
     print_result(admin.format, &skipped, |Skipped { topic, dead_letter, was_connected }| {
         let fate = match dead_letter {
             Some(_) => "`quorate sessions dead-letters` lists it",
@@ -231,13 +237,7 @@ fn discard(admin: &AdminOptions, id: &str, confirmation: Confirmation) -> Result
     let mut api = admin.connect()?;
     let path = with_query(DEAD_LETTERS, &IdQuery { id: id.to_owned() });
     let found: List<DeadLetter> = api.list(&path, Some(1))?;
-    confirmation.ask(&format!("delete {} of \"{id}\"", counted(found.total, "dead letter")))?;
-    let mut total = DeadLettersRemoved { messages: 0, remaining: 1 };
-    while total.remaining > 0 {
-        let part: DeadLettersRemoved = api.delete(&path)?;
-        total = DeadLettersRemoved { messages: total.messages + part.messages, ..part };
-    }
-    print_result(admin.format, &total, |total| format!("deleted {}", counted(total.messages, "message")))
+    dead_letters::discard(admin, &mut api, &path, (&found, &format!("\"{id}\"")), confirmation)
 }
 
 fn state(session: &SessionSummary) -> String {

@@ -114,5 +114,8 @@ async fn remove(
     if is_one && total.messages == 0 {
         return Err(ApiError::missing(NO_SUCH_MESSAGE, true));
     }
+    if !resends && total.messages == 0 {
+        return Err(ApiError::not_found("no dead letter matches"));
+    }
     Ok(Json(total))
 }

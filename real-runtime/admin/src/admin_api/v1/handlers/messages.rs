@@ -74,6 +74,9 @@ pub(in crate::admin_api::v1) async fn delete_retained(
             "a shard could not be read, so nothing was deleted; check `quorate members`, and try again",
         ));
     }
+    if list.total == 0 {
+        return Err(ApiError::not_found("no retained message matches this filter"));
+    }
     let mut deleted = 0;
     for window in list.items.chunks(DELETE_WINDOW) {
         let deletions = window.iter().map(async |retained| {

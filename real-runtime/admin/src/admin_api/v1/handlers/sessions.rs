@@ -89,6 +89,10 @@ pub(in crate::admin_api::v1) async fn show(
         Role::Admin => Reveal::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
         Role::Monitor => Reveal::Nothing,
     };
+    details(&call, id, reveal).await.map(Json)
+}
+
+async fn details(call: &Call, id: String, reveal: Reveal) -> Result<SessionDetails, ApiError> {
     let members = call.cluster().read_shards(&Lookup { client: id, queued: Some(reveal) }).await;
     let is_complete = members.has_all_shards;
     let session = members.responses.values().find_map(|found| found.session.clone());
@@ -112,9 +116,9 @@ pub(in crate::admin_api::v1) async fn show(
     if !shared.is_empty() {
         let members = call.cluster().read_shards(&FindGroups(shared)).await;
         details.groups = members.responses.into_values().flatten().collect();
-        details.is_complete &= add_queue_sizes(&call, &mut details.groups).await && members.has_all_shards;
+        details.is_complete &= add_queue_sizes(call, &mut details.groups).await && members.has_all_shards;
     }
-    Ok(Json(details))
+    Ok(details)
 }
 
 pub(in crate::admin_api::v1) async fn skip(
@@ -157,7 +161,10 @@ pub(in crate::admin_api::v1) async fn delete(
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<SessionDeleted>, ApiError> {
-    call.audit(json!({ "client": id }));
+    // A session can be deleted although a node does not answer. The deletion reports a missing session.
+    let found = details(&call, id.clone(), Reveal::Nothing).await.ok().filter(|found| found.is_complete);
+    let messages = found.as_ref().map(SessionDetails::dropped_by_deletion);
+    call.audit(json!({ "client": id, "messages": messages }));
     let command = Command::DeleteSession { client_id: id.as_str().into() };
     let mut deleted = deleted_sessions(&Node::execute_command(call.node(), command).await?);
     if call.cluster().is_federated() {
@@ -169,6 +176,6 @@ pub(in crate::admin_api::v1) async fn delete(
     }
     match deleted {
         0 => Err(ApiError::missing(NO_SESSION, true)),
-        _ => Ok(Json(SessionDeleted { deleted })),
+        _ => Ok(Json(SessionDeleted { deleted, messages })),
     }
 }

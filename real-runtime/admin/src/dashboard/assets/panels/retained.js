@@ -1,7 +1,7 @@
 // The retained messages.
 
 import { fetchJson, send } from "../api.js";
-import { openDetails, openForm, withWarnings } from "../dialog.js";
+import { InputError, openDetails, openForm, withWarnings } from "../dialog.js";
 import { make, untrusted, untrustedBlock } from "../dom.js";
 import { textField } from "../fields.js";
 import { Listing } from "../listing.js";
@@ -72,6 +72,12 @@ async function deleteMatching(filter) {
   return withWarnings({ warnings }, `Deleted ${plural(deleted, "retained message")}.`);
 }
 
+async function countMatching({ filter }) {
+  const { total, is_complete } = await fetchJson("retained", { filter, limit: 1 });
+  if (total === 0 && is_complete) throw new InputError("no retained message matches this filter");
+  return [`This deletes ${is_complete ? "" : "at least "}${plural(total, "retained message")}.`];
+}
+
 const deleteMessage = topic =>
   openForm({
     title: "Delete the retained message?",
@@ -88,5 +94,6 @@ const deleteByFilter = () =>
     fields: [textField("filter", "Topic filter", { required: true, placeholder: "lab/room1/#" })],
     submit: "Delete messages",
     isDestructive: true,
+    preview: countMatching,
     run: ({ filter }) => deleteMatching(filter),
   });

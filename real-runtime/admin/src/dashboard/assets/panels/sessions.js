@@ -116,8 +116,8 @@ async function deleteSession(client) {
     submit: "Delete session",
     isDestructive: true,
     run: async () => {
-      await send("DELETE", "session", { query: { id: client } });
-      return ["Deleted the session of ", untrusted(client), "."];
+      const { messages } = await send("DELETE", "session", { query: { id: client } });
+      return ["Deleted the session of ", untrusted(client), messages === null ? "." : `, with ${plural(messages, "queued message")}.`];
     },
   });
 }

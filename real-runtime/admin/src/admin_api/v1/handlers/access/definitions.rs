@@ -114,6 +114,7 @@ pub(in crate::admin_api::v1) async fn remove_bridge(
         let command = Command::DeleteSession { client_id: format!("$bridge/{name}").into() };
         changed.deleted_sessions =
             Some(deleted_sessions(&Node::execute_command(call.node(), command).await?));
+        changed.deleted_messages = members.has_all_shards.then_some(queued);
     } else {
         changed.warnings.push(format!(
             "the table in the file of {} applies again, and keeps the queue",
