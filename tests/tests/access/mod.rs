@@ -6,6 +6,7 @@ mod definitions;
 mod import;
 mod listeners;
 mod password_cost;
+mod payloads;
 mod reload;
 mod single_node;
 

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use std::cell::RefCell;
 use std::fmt;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use subtle::ConstantTimeEq as _;
@@ -60,6 +60,16 @@ pub(crate) enum Peer {
     Network(SocketAddr),
     /// A local process on the admin socket, whose file mode admits only the node's own user.
     Socket { uid: Option<u32> },
+}
+
+impl Peer {
+    /// The address to which bans and listeners' policies apply. The admin socket counts as loopback.
+    pub(super) fn address(self) -> SocketAddr {
+        match self {
+            Peer::Network(address) => address,
+            Peer::Socket { .. } => (Ipv4Addr::LOCALHOST, 0).into(),
+        }
+    }
 }
 
 impl fmt::Display for Peer {

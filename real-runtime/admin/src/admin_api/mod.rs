@@ -22,6 +22,7 @@ pub mod member_relay;
 mod member_responses;
 mod merge;
 mod overview;
+mod payload_access;
 mod response;
 mod routes;
 mod server;

@@ -2,6 +2,7 @@
 
 use super::access_control::{CROSS_ORIGIN, Peer, is_cross_origin};
 use super::cluster::QueryError;
+use super::payload_access::PayloadAccess;
 use super::response::{Body, respond, text, with_headers};
 use super::state::Server;
 use super::trace_stream;
@@ -14,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::header::WWW_AUTHENTICATE;
 use hyper::http::{HeaderValue, Method, Response, StatusCode};
 use quorate_common::admin_types::to_json;
+use quorate_common::admin_types::v1::Role;
 use quorate_node::node::inspect::request::Query;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::transport::tls::{Expiry, ExpiryKind};
@@ -39,23 +41,32 @@ impl Server {
         if is_cross_origin(request.headers()) {
             return text(StatusCode::FORBIDDEN, CROSS_ORIGIN);
         }
-        if let Err(error) = self.guard.borrow().role(request.headers(), peer) {
-            let mut refusal = text(StatusCode::UNAUTHORIZED, &error.to_string());
-            refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-            return refusal;
-        }
+        let role = match self.guard.borrow().role(request.headers(), peer) {
+            Ok(role) => role,
+            Err(error) => {
+                let mut refusal = text(StatusCode::UNAUTHORIZED, &error.to_string());
+                refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+                return refusal;
+            }
+        };
         let response = match path {
             "/metrics" => Ok(self.metrics()),
-            "/api/trace" => trace_stream::start(self.clone(), &Query::parse(query))
+            "/api/trace" => trace_stream::start(self.clone(), role, peer, &Query::parse(query))
                 .map(|body| with_headers(StatusCode::OK, "application/x-ndjson", body)),
-            _ if path.starts_with("/api") => self.route_json(path, query).await,
+            _ if path.starts_with("/api") => self.route_json(path, query, role, peer).await,
             _ => Ok(text(StatusCode::NOT_FOUND, "not found; the dashboard is at /")),
         };
         response.unwrap_or_else(|error| text(StatusCode::BAD_REQUEST, &error.to_string()))
     }
 
     /// The routes that query the cluster and respond with one JSON object.
-    async fn route_json(&self, path: &str, query: &str) -> Result<Response<Body>, QueryError> {
+    async fn route_json(
+        &self,
+        path: &str,
+        query: &str,
+        role: Role,
+        peer: Peer,
+    ) -> Result<Response<Body>, QueryError> {
         let parameters = Query::parse(query);
         let limit = parameters.list_query()?.limit;
         let parameter = |name| parameters.get(name).unwrap_or_default();
@@ -63,7 +74,12 @@ impl Server {
             "/api/cluster" => to_json(&self.cluster.overview().await?),
             "/api/clients" => to_json(&self.cluster.clients(query, parameter("sort"), limit).await?),
             "/api/sessions" => to_json(&self.cluster.sessions(query, limit).await?),
-            "/api/topics" => to_json(&self.cluster.topics(query, limit).await?),
+            "/api/topics" => {
+                let mut topics = self.cluster.topics(query, limit).await?;
+                let access = PayloadAccess::of(self, role, peer);
+                topics.retained.iter_mut().for_each(|message| access.redact_relayed(message));
+                to_json(&topics)
+            }
             "/api/events" => to_json(&self.cluster.events(parameter("after")).await?),
             _ => return Err(QueryError::UnknownRoute(path.to_owned())),
         };

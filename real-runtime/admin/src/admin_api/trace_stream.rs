@@ -1,7 +1,9 @@
 //! Streams a cluster-wide packet trace as newline-delimited JSON, one object per packet.
 
+use super::access_control::Peer;
 use super::cluster::QueryError;
 use super::merge::from_node;
+use super::payload_access::PayloadAccess;
 use super::response::Body;
 use super::state::Server;
 use broker_core::ids::NodeId;
@@ -11,6 +13,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use quorate_common::admin_types::cluster::TraceLine;
 use quorate_common::admin_types::node::TracePage;
+use quorate_common::admin_types::v1::Role;
 use quorate_common::admin_types::{Verbatim, to_json};
 use quorate_node::node::inspect::request::{ApiRequest, Query};
 use std::collections::BTreeMap;
@@ -26,6 +29,8 @@ pub(super) const TRACE_DURATION_MAX: Duration = Duration::from_secs(600);
 /// The state of one streaming trace response.
 struct TraceReader {
     server: Rc<Server>,
+    role: Role,
+    peer: Peer,
     /// The query string that selects the traced client or topic.
     filter: String,
     /// The sequence number of the last packet read from each node.
@@ -37,13 +42,19 @@ struct TraceReader {
 ///
 /// # Errors
 /// If the query does not name exactly one client or one valid topic filter.
-pub(super) fn start(server: Rc<Server>, query: &Query) -> Result<Body, QueryError> {
+pub(super) fn start(server: Rc<Server>, role: Role, peer: Peer, query: &Query) -> Result<Body, QueryError> {
     let pair = |name: &str| query.get(name).map(|value| (name.to_owned(), value.to_owned()));
     let pairs: Vec<(String, String)> = ["client", "topic"].into_iter().filter_map(pair).collect();
     let filter = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
     ApiRequest::parse(&format!("/trace?{filter}"))?;
-    let reader =
-        TraceReader { server, filter, after: BTreeMap::new(), end: Instant::now() + TRACE_DURATION_MAX };
+    let reader = TraceReader {
+        server,
+        role,
+        peer,
+        filter,
+        after: BTreeMap::new(),
+        end: Instant::now() + TRACE_DURATION_MAX,
+    };
     let lines = stream::unfold(reader, |mut reader| async {
         let lines = reader.next().await?;
         Some((Ok(Frame::data(lines)), reader))
@@ -80,7 +91,10 @@ impl TraceReader {
 
     /// Encodes the traced packets in `page` as JSON lines, and records the sequence number of the
     /// last one, so that the next poll of `node` continues after it.
-    fn lines(&mut self, node: NodeId, page: TracePage<Verbatim<()>>) -> String {
+    fn lines(&mut self, node: NodeId, mut page: TracePage<Verbatim<()>>) -> String {
+        // The access rules can change during a trace.
+        let access = PayloadAccess::of(&self.server, self.role, self.peer);
+        page.packets.iter_mut().for_each(|packet| access.redact_relayed(packet));
         self.after.extend(page.last.map(|last| (node, last)));
         let dropped =
             (page.dropped > 0).then_some(TraceLine::Dropped { node: node.0, left_out: page.dropped });

@@ -38,6 +38,18 @@ impl<T> Verbatim<T> {
     pub fn number(&self, name: &str) -> Option<u64> {
         self.fields.get(name)?.as_u64()
     }
+
+    /// The value of the field `name`, if the object has such a field and it is a string.
+    pub fn text(&self, name: &str) -> Option<&str> {
+        self.fields.get(name)?.as_str()
+    }
+
+    /// Serializes the field `name` as null, if the object has such a field.
+    pub fn clear(&mut self, name: &str) {
+        if let Some(value) = self.fields.get_mut(name) {
+            *value = Value::Null;
+        }
+    }
 }
 
 impl<T: Serialize> From<T> for Verbatim<T> {

@@ -63,8 +63,29 @@ impl<S: Stream> Node<S> {
             .map_err(|_| ReaderRefusal::UnsafeName)
     }
 
-    /// Applies the bans and the listeners' policies.
+    /// Like [`Node::authenticate_reader`] without a login. A refusal gives `None`, and is no failed login.
+    #[doc(hidden)]
+    pub fn anonymous_reader(&mut self, peer: SocketAddr, client_ids: &ClientIds) -> Option<Permissions> {
+        let forced_id = forced_id(client_ids, None)?;
+        self.admit_reader(&forced_id, None, peer).ok()?;
+        reader_permissions(self.authenticator.acl(), &forced_id, None).ok()
+    }
+
+    /// Like [`Node::admit_reader`], and records a banned reader's attempt.
     fn check_reader(
+        &mut self,
+        forced_id: &str,
+        user: Option<&str>,
+        peer: SocketAddr,
+    ) -> Result<(), ReaderRefusal> {
+        match self.admit_reader(forced_id, user, peer) {
+            Err(ReaderRefusal::Banned) => Err(self.refuse_reader(user, peer, ReaderRefusal::Banned)),
+            result => result,
+        }
+    }
+
+    /// Applies the bans and the listeners' policies.
+    fn admit_reader(
         &mut self,
         forced_id: &str,
         user: Option<&str>,
@@ -91,7 +112,7 @@ impl<S: Stream> Node<S> {
         }
         let now_ms = self.cluster_time_ms();
         match self.access.bans.matches(forced_id, user, &peer.to_string(), now_ms) {
-            true => Err(self.refuse_reader(user, peer, ReaderRefusal::Banned)),
+            true => Err(ReaderRefusal::Banned),
             false => Ok(()),
         }
     }

@@ -8,7 +8,7 @@ use broker_core::time::WallTime;
 use quorate_common::admin_types::v1::messages::MessageDetails;
 use serde::{Deserialize, Serialize};
 
-/// The length of a preview, which the monitoring token also gets from `/api/topics`.
+/// The length of a preview, as in `/api/topics`.
 pub(super) const PREVIEW_BYTES: usize = 100;
 
 /// The part of a payload that the caller may see.

@@ -90,5 +90,6 @@ fn value(record: &TopicRecord, bytes_max: usize, now_ms: u64) -> TopicValue {
         bytes: record.bytes as u64,
         text: as_text(visible, is_truncated).map(str::to_owned),
         is_truncated,
+        is_withheld: false,
     }
 }

@@ -1,6 +1,8 @@
 //! The context that a handler receives.
 
+use crate::admin_api::access_control::Peer;
 use crate::admin_api::cluster::Cluster;
+use crate::admin_api::payload_access::PayloadAccess;
 use crate::admin_api::state::Server;
 use broker_core::auth::Permissions;
 use quorate_common::admin_types::v1::Role;
@@ -15,15 +17,21 @@ use std::rc::Rc;
 pub(super) struct Call {
     pub(super) server: Rc<Server>,
     pub(super) role: Role,
+    pub(super) peer: Peer,
     /// The topics whose history the caller may read. None, except on a route for readers.
     pub(super) permissions: Rc<Permissions>,
     audit_details: Rc<RefCell<Map<String, Value>>>,
 }
 
 impl Call {
-    pub(super) fn new(server: Rc<Server>, role: Role, permissions: Option<Permissions>) -> Self {
+    pub(super) fn new(server: Rc<Server>, role: Role, peer: Peer, permissions: Option<Permissions>) -> Self {
         let permissions = Rc::new(permissions.unwrap_or(Permissions { rules: Vec::new(), otherwise: false }));
-        Call { server, role, permissions, audit_details: Rc::default() }
+        Call { server, role, peer, permissions, audit_details: Rc::default() }
+    }
+
+    /// The topics whose live and retained payloads the caller may read.
+    pub(super) fn payload_access(&self) -> PayloadAccess {
+        PayloadAccess::of(&self.server, self.role, self.peer)
     }
 
     /// The local node. Do not hold a borrow of it across an `await`.

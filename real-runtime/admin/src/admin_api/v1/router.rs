@@ -21,7 +21,6 @@ use quorate_node::node::Node;
 use quorate_node::node::readers::ReaderRefusal;
 use serde_json::{Map, Value, json};
 use std::cell::RefCell;
-use std::net::Ipv4Addr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::task::spawn_local;
@@ -88,7 +87,7 @@ impl Router {
             is_admin = role == Role::Admin;
             let route = route.ok_or_else(|| no_route(&allowed))?;
             let body = read_body(body, (route.body_bytes_max)(&self.server.config)).await?;
-            let call = Call::new(self.server.clone(), role, permissions);
+            let call = Call::new(self.server.clone(), role, peer, permissions);
             let query = head.uri.query().unwrap_or_default().to_owned();
             let result = (route.handler)(call.clone(), query, body).await;
             details = call.take_audit_details();
@@ -152,8 +151,7 @@ impl Router {
         if login.is_none() && matches!(role, Ok(Role::Admin)) {
             return Ok(Permissions::all());
         }
-        let address =
-            if let Peer::Network(address) = peer { address } else { (Ipv4Addr::LOCALHOST, 0).into() };
+        let address = peer.address();
         let (node, client_ids) = (self.server.cluster.node(), self.server.config.client_ids());
         // Without a verified password, the request is anonymous, and needs the right to use the dashboard too.
         let is_anonymous = login.is_none() || node.borrow().password_cache().is_none();

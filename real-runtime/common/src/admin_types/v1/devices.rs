@@ -133,9 +133,12 @@ pub struct TopicValue {
     pub age_s: u64,
     /// The length of the payload.
     pub bytes: u64,
-    /// The beginning of the payload, if it is UTF-8.
+    /// The beginning of the payload, if it is UTF-8 and the caller may see it.
     pub text: Option<String>,
     pub is_truncated: bool,
+    /// Whether the caller may not see the payload.
+    #[serde(default)]
+    pub is_withheld: bool,
 }
 
 /// Raises the alert `topic_silent` for each matching topic whose messages stop.

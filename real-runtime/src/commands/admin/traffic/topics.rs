@@ -119,6 +119,7 @@ fn list(admin: &AdminOptions, path: &str, limit: ListLimit) -> Result<(), Failur
     print_list(admin, path, limit, header, |node: &TopicNode| {
         let value = node.value.as_ref().map(|value| match &value.text {
             Some(text) => format!("{text}{}", if value.is_truncated { "..." } else { "" }),
+            None if value.is_withheld => "(not shown)".to_owned(),
             None => format!("(binary, {})", counted(value.bytes, "byte")),
         });
         [

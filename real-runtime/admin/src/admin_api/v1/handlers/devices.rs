@@ -119,7 +119,11 @@ pub(in crate::admin_api::v1) async fn list_topics(
     let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
     let request = ListTopicLevel { parent: query.parent, search, pager };
     let members = call.cluster().read_all(&request).await;
-    let list = request.merge(members.responses.into_values().flatten().collect());
+    let mut list = request.merge(members.responses.into_values().flatten().collect());
+    let access = call.payload_access();
+    for node in &mut list.items {
+        node.value.iter_mut().for_each(|value| access.redact_value(&node.topic, value));
+    }
     Ok(Json(List { is_complete: members.has_all_members, ..list }))
 }
 
@@ -128,12 +132,13 @@ pub(in crate::admin_api::v1) async fn show_topic(
     TopicQuery { topic }: TopicQuery,
     (): (),
 ) -> Result<Json<TopicValue>, ApiError> {
-    let members =
-        call.cluster().read_all(&ReadTopicValue { topic, is_preview: call.role < Role::Admin }).await;
+    let request = ReadTopicValue { topic, is_preview: call.role < Role::Admin };
+    let members = call.cluster().read_all(&request).await;
     let newest = members.responses.into_values().flatten().max_by_key(|value| value.time_ms);
-    newest
-        .map(Json)
-        .ok_or_else(|| ApiError::missing("message was recorded on this topic", members.has_all_members))
+    let mut value = newest
+        .ok_or_else(|| ApiError::missing("message was recorded on this topic", members.has_all_members))?;
+    call.payload_access().redact_value(&request.topic, &mut value);
+    Ok(Json(value))
 }
 
 pub(super) fn with_view<T>(call: &Call, read: impl FnOnce(&DeviceView<'_>) -> T) -> T {

@@ -165,10 +165,12 @@ async fn read_retained(call: &Call, request: &ListRetained) -> Result<List<Messa
     request.filter.as_deref().map(parse_filter).transpose().map_err(ApiError::bad_request)?;
     let members = call.cluster().read_shards(request).await;
     let largest = members.responses.values().map(|part| part.total).max().unwrap_or(0);
-    let list = request.pager.merge(members.responses.into_values(), |message| {
+    let mut list = request.pager.merge(members.responses.into_values(), |message| {
         let (is_system, topic) = topic_key(&message.topic);
         (is_system, topic.to_owned())
     });
+    let access = call.payload_access();
+    list.items.iter_mut().for_each(|message| access.redact_message(message));
     // Every federated node has a copy of every retained message.
     let total = if call.cluster().is_federated() { largest.max(list.items.len() as u64) } else { list.total };
     Ok(List { total, is_complete: members.has_all_shards, ..list })

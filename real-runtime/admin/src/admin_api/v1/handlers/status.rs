@@ -57,7 +57,7 @@ pub(in crate::admin_api::v1) async fn trace(
     (): (),
 ) -> Result<JsonLines, ApiError> {
     let query = serde_urlencoded::to_string(query).expect("the query consists of strings");
-    Ok(JsonLines(trace_stream::start(call.server, &Query::parse(&query))?))
+    Ok(JsonLines(trace_stream::start(call.server, call.role, call.peer, &Query::parse(&query))?))
 }
 
 pub(in crate::admin_api::v1) async fn history(

@@ -60,7 +60,7 @@ const showMessage = (topic, trace) =>
 
 function payloadSection({ text, payload_base64, is_truncated }) {
   const payload = text ?? payload_base64;
-  if (payload === null) return make("p", "The payload is binary. Log in to see it.");
+  if (payload === null) return make("p", "The payload is protected or binary. Log in with the admin token to see it.");
   const notes = [text === null && "base64", (is_truncated || payload.length > PAYLOAD_CHARS_MAX) && "truncated"];
   const title = make("h3", ["Payload", ...notes.filter(Boolean)].join(", "));
   return make("section", title, untrustedBlock(payload.slice(0, PAYLOAD_CHARS_MAX)));

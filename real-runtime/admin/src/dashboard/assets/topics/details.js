@@ -48,13 +48,14 @@ export class TopicDetails {
   take(value) {
     setText(this.facts, `${ago(value.age_s)} · ${moment(value.time_ms)} · ${bytes(value.bytes)}`);
     const text = value.text ?? null;
-    const payload = text === null ? make("i", "binary") : untrustedBlock(value.is_truncated ? `${text}…` : text);
+    const payload = text === null ? make("i", value.is_withheld ? "not shown" : "binary") : untrustedBlock(value.is_truncated ? `${text}…` : text);
     if (!payload.isEqualNode(this.payload.firstChild)) this.payload.replaceChildren(payload);
     this.addFields(this.samples.add(value));
     this.now = value.time_ms + value.age_s * 1000; // the browser's clock may differ from the node's
     this.draw();
     const notes = [
-      !this.field.length && "The payload has no number to plot.",
+      value.is_withheld && "This topic is protected. Log in with the admin token to see its live values.",
+      !value.is_withheld && !this.field.length && "The payload has no number to plot.",
       text !== null && value.is_truncated && document.documentElement.dataset.role !== "admin" && "Log in to see more of the payload.",
     ];
     this.showNote("remark", notes.filter(Boolean).join(" "));

@@ -200,5 +200,5 @@ class Row {
 /** The start of a value's payload. */
 export function preview(value) {
   if (typeof value?.text === "string") return untrusted(value.is_truncated ? `${value.text}…` : value.text);
-  return make("i", value && `binary, ${bytes(value.bytes)}`);
+  return make("i", value && `${value.is_withheld ? "not shown" : "binary"}, ${bytes(value.bytes)}`);
 }
