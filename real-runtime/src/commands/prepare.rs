@@ -58,6 +58,12 @@ access = \"allow\"
 action = \"all\"
 filter = \"lab/%u/#\"
 
+# The next rule must not let a user named `public` write the topics that everybody reads.
+[[acl]]
+access = \"deny\"
+action = \"publish\"
+filter = \"public/#\"
+
 [[acl]]
 access = \"allow\"
 action = \"all\"
@@ -432,7 +438,7 @@ mod tests {
             let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
             assert!(config.validation.refuse_control_characters);
             assert_eq!(config.cluster.expect("a cluster member").node, number);
-            assert_eq!(config.acl.len(), 3);
+            assert_eq!(config.acl.len(), 4);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The access control list (ACL). Selects the rules that apply to a client by its user name and
 //! client identifier, and converts them to the core's permissions.
 
+mod namespaces;
 mod shadowing;
 
 pub use shadowing::{overridden_denial_warning, shadow_warning, shadowed_rules};
@@ -10,6 +11,7 @@ use broker_core::TopicFilter;
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::internal::topic::name::TopicError;
 use bytestring::ByteString;
+use namespaces::{has_placeholder, invaded_rule};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -74,9 +76,8 @@ section! {
         action: AclAction,
         /// The topics that the rule applies to. `%c` expands to the client identifier and `%u` to
         /// the user name. The rule is skipped if the client has not supplied the required value. If
-        /// that value contains `/`, the rule can deny but not allow. If an applied rule would get `+` or `#`,
-        /// the
-        /// client is refused.
+        /// that value contains `/`, or would select other clients' topics, the rule can deny but not allow. If an
+        /// applied rule would get `+` or `#`, the client is refused.
         #[example = "\"sensors/%u/#\""]
         filter: String,
     }
@@ -141,6 +142,15 @@ pub enum AclAction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnsafeName;
 
+/// The result of substituting a client's names into a rule.
+enum Expansion<'a> {
+    Filter(TopicFilter),
+    /// The filter needs a name that the client did not provide.
+    MissingName,
+    /// The rule would allow topics that are not the client's own. Has the filter of the rule for their owners, if any.
+    Ambiguous(Option<&'a str>),
+}
+
 /// A rule that cannot be applied to a client because of its identifier or user name.
 #[derive(Debug)]
 pub struct NameProblem<'a> {
@@ -148,20 +158,25 @@ pub struct NameProblem<'a> {
     /// True if the client's identifier or user name is so unsafe in this rule's filter that the client may
     /// not connect. False if the rule is merely skipped for this client.
     pub refuses_client: bool,
+    /// The filter of the rule that gives the same topics to other clients, if that is the cause.
+    invaded: Option<&'a str>,
 }
 
 impl fmt::Display for NameProblem<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (effect, inserted) = match self.refuses_client {
-            true => ("refuses", "'+', '#', $share or $SYS"),
-            false => ("is skipped for", "'/'"),
-        };
+        let effect = if self.refuses_client { "refuses" } else { "is skipped for" };
         write!(
             f,
-            "the [[acl]] rule for `{}` {effect} this client, whose identifier or user name would insert \
-             {inserted} into the filter",
+            "the [[acl]] rule for `{}` {effect} this client, whose identifier or user name ",
             self.filter
-        )
+        )?;
+        match self.invaded {
+            Some(other) => write!(f, "would select the topics of other clients under `{other}`"),
+            None if self.refuses_client => {
+                f.write_str("would insert '+', '#', $share or $SYS into the filter")
+            }
+            None => f.write_str("would insert '/' into the filter, or '$' at its start"),
+        }
     }
 }
 
@@ -222,25 +237,52 @@ impl AclRule {
         matches_user && self.client.as_deref().is_none_or(|pattern| glob(pattern, client_id))
     }
 
-    /// Whether this rule would grant topics that may belong to another client: with `dev/%c/#`, the
-    /// topics of `a/b` are among those of `a`. A denial only removes rights, so it always applies.
-    fn is_ambiguous_for(&self, client_id: &str, user: Option<&str>) -> bool {
+    /// The topics of this rule of `acl` for a client that it selects. A denial only removes rights, so it is
+    /// never ambiguous.
+    fn expand<'a>(
+        &self,
+        acl: &'a [AclRule],
+        client_id: &str,
+        user: Option<&str>,
+    ) -> Result<Expansion<'a>, UnsafeName> {
+        let allows = self.access == AclAccess::Allow;
+        // With `dev/%c/#`, the topics of `a/b` are among those of `a`.
         let adds_levels = |placeholder, name: &str| name.contains('/') && self.filter.contains(placeholder);
-        self.access == AclAccess::Allow
-            && (adds_levels("%c", client_id) || adds_levels("%u", user.unwrap_or_default()))
+        if allows && (adds_levels("%c", client_id) || adds_levels("%u", user.unwrap_or_default())) {
+            return Ok(Expansion::Ambiguous(None));
+        }
+        let Some(filter) = self.filter_for(client_id, user)? else { return Ok(Expansion::MissingName) };
+        // Topics such as `$bridge` belong to the broker, and `#` does not archive them.
+        if allows && filter.as_str().starts_with('$') && !self.filter.starts_with('$') {
+            return Ok(Expansion::Ambiguous(None));
+        }
+        Ok(match invaded_rule(self, filter.as_str(), acl) {
+            Some(other) => Expansion::Ambiguous(Some(&other.filter)),
+            None => Expansion::Filter(filter),
+        })
     }
 
-    /// Expands this rule for one client and appends the resulting core rules to `into`. Appends
+    /// Expands this rule of `acl` for one client and appends the resulting core rules to `into`. Appends
     /// nothing if the rule does not apply to the client.
+    ///
+    /// # Errors
+    /// As for [`permissions`].
+    #[doc(hidden)]
     #[inline]
-    fn rules_for(&self, client_id: &str, user: Option<&str>, into: &mut Vec<Rule>) -> Result<(), UnsafeName> {
-        if !self.selects(client_id, user) || self.is_ambiguous_for(client_id, user) {
-            return Ok(());
+    pub fn rules_for(
+        &self,
+        acl: &[AclRule],
+        client_id: &str,
+        user: Option<&str>,
+        into: &mut Vec<Rule>,
+    ) -> Result<(), UnsafeName> {
+        if self.selects(client_id, user)
+            && let Expansion::Filter(filter) = self.expand(acl, client_id, user)?
+        {
+            let allow = self.access == AclAccess::Allow;
+            let actions = self.action.actions();
+            into.extend(actions.iter().map(|&action| Rule { allow, action, filter: filter.clone() }));
         }
-        let Some(filter) = self.filter_for(client_id, user)? else { return Ok(()) };
-        let allow = self.access == AclAccess::Allow;
-        let actions = self.action.actions();
-        into.extend(actions.iter().map(|&action| Rule { allow, action, filter: filter.clone() }));
         Ok(())
     }
 
@@ -294,7 +336,7 @@ pub fn permissions(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Resu
     }
     let mut rules = Vec::new();
     for rule in acl {
-        rule.rules_for(client_id, user, &mut rules)?;
+        rule.rules_for(acl, client_id, user, &mut rules)?;
     }
     Ok(Permissions { rules, otherwise: false })
 }
@@ -314,7 +356,7 @@ pub fn reader_permissions(
         |rule: &AclRule| rule.filter.contains("%c") || rule.client.as_ref().is_some_and(|it| it != "*");
     let mut rules = Vec::new();
     for rule in acl.iter().filter(|rule| rule.access == AclAccess::Deny || !needs_id(rule)) {
-        rule.rules_for(forced_id, user, &mut rules)?;
+        rule.rules_for(acl, forced_id, user, &mut rules)?;
     }
     rules.retain(|rule| rule.action == Action::Subscribe);
     Ok(Permissions { rules, otherwise: acl.is_empty() })
@@ -323,13 +365,16 @@ pub fn reader_permissions(
 /// Finds the first rule under which this client identifier or user name gets the client refused, or else the
 /// first rule that is skipped because of them.
 pub fn explain_names<'a>(acl: &'a [AclRule], client_id: &str, user: Option<&str>) -> Option<NameProblem<'a>> {
-    if ![client_id, user.unwrap_or_default()].iter().any(|name| name.contains(['+', '#', '/', '$'])) {
-        return None;
+    let mut skipped = None;
+    for rule in acl.iter().filter(|rule| has_placeholder(&rule.filter) && rule.selects(client_id, user)) {
+        let problem = |refuses_client, invaded| NameProblem { filter: &rule.filter, refuses_client, invaded };
+        match rule.expand(acl, client_id, user) {
+            Err(UnsafeName) => return Some(problem(true, None)),
+            Ok(Expansion::Ambiguous(invaded)) => _ = skipped.get_or_insert(problem(false, invaded)),
+            Ok(Expansion::Filter(_) | Expansion::MissingName) => {}
+        }
     }
-    let refusing = acl.iter().find(|rule| rule.rules_for(client_id, user, &mut Vec::new()).is_err());
-    let skipped =
-        || acl.iter().find(|rule| rule.selects(client_id, user) && rule.is_ambiguous_for(client_id, user));
-    Some(NameProblem { filter: &refusing.or_else(skipped)?.filter, refuses_client: refusing.is_some() })
+    skipped
 }
 
 /// Whether `text` matches `pattern`, in which `*` matches any sequence of characters.

@@ -3,7 +3,7 @@
 //! A rule is reported if, for each of its actions, a single earlier rule covers all of its clients
 //! and topics. A rule that is only covered by a combination of earlier rules is not detected.
 
-use super::{ANONYMOUS, AclAccess, AclRule, glob};
+use super::{ANONYMOUS, AclAccess, AclRule, Expansion, glob};
 use broker_core::TopicFilter;
 use broker_core::auth::{Action, Permissions, Rule};
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ pub fn shadowed_rules(acl: &[AclRule]) -> Vec<String> {
         let keys = [(user, client), (user, None), (None, client), (None, None)];
         let first_covering = |action: &Action| {
             let candidates = keys.iter().filter_map(|key| earlier.get(key)).flatten().copied();
-            candidates.filter(|other| covers(&acl[*other], rule, *action)).min()
+            candidates.filter(|other| covers(acl, &acl[*other], rule, *action)).min()
         };
         let shadows: Option<Vec<usize>> = rule.action.actions().iter().map(first_covering).collect();
         warnings.extend(shadows.map(|shadows| warning(acl, index, shadows)));
@@ -31,7 +31,7 @@ pub fn shadowed_rules(acl: &[AclRule]) -> Vec<String> {
 /// Returns a warning if the rule at `index` is shadowed. Rules are numbered from 1.
 pub fn shadow_warning(acl: &[AclRule], index: usize) -> Option<String> {
     let first_covering =
-        |action: &Action| (0..index).find(|other| covers(&acl[*other], &acl[index], *action));
+        |action: &Action| (0..index).find(|other| covers(acl, &acl[*other], &acl[index], *action));
     let shadows: Option<Vec<usize>> = acl[index].action.actions().iter().map(first_covering).collect();
     Some(warning(acl, index, shadows?))
 }
@@ -42,7 +42,7 @@ pub fn overridden_denial_warning(acl: &[AclRule], index: usize) -> Option<String
     let rule = Some(&acl[index]).filter(|rule| rule.access == AclAccess::Allow)?;
     let (denial, position) = acl.iter().zip(1..).skip(index + 1).find(|(later, _)| {
         later.access == AclAccess::Deny
-            && later.action.actions().iter().any(|action| covers(rule, later, *action))
+            && later.action.actions().iter().any(|action| covers(acl, rule, later, *action))
     })?;
     Some(format!(
         "this rule overrides the rule at position {position} (deny {:?}); to keep that denial, add it again \
@@ -72,7 +72,7 @@ fn warning(acl: &[AclRule], index: usize, mut shadows: Vec<usize>) -> String {
 }
 
 /// Whether `wide` matches every request for `action` that `narrow` matches.
-fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
+fn covers(acl: &[AclRule], wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
     // A rule with `%u` applies only to clients with a user name, as if it had `user = "*"`.
     let narrow_user = narrow.user.as_deref().or(narrow.filter.contains("%u").then_some("*"));
     // A `*` in the narrow pattern can only be matched by a `*` in the wide one.
@@ -89,9 +89,10 @@ fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
     // no literal name, `%u` or `%c` stays in place and matches only itself.
     let user = narrow.only_user().unwrap_or("%u");
     let client = literal(narrow.client.as_deref()).unwrap_or("%c");
-    let filter = |rule: &AclRule| rule.filter_for(client, Some(user)).ok().flatten();
-    !wide.is_ambiguous_for(client, Some(user))
-        && filter(wide).zip(filter(narrow)).is_some_and(|(wide, narrow)| filter_covers(wide, &narrow))
+    match (wide.expand(acl, client, Some(user)), narrow.filter_for(client, Some(user))) {
+        (Ok(Expansion::Filter(wide)), Ok(Some(narrow))) => filter_covers(wide, &narrow),
+        _ => false,
+    }
 }
 
 fn filter_covers(wide: TopicFilter, narrow: &TopicFilter) -> bool {

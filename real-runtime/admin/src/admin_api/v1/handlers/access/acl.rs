@@ -114,9 +114,13 @@ pub(in crate::admin_api::v1) async fn test(
     {
         warnings.push("some rules depend on the client identifier, which was not given");
     }
+    let acl = Vec::from_iter(rules.iter().map(|(rule, _)| rule.clone()));
+    let skipped = config::explain_names(&acl, client, user).map(|problem| problem.to_string());
+    warnings.extend(skipped.as_deref());
     let mut expanded = Vec::new();
     for (rule, listed) in &rules {
-        let permissions = config::permissions(std::slice::from_ref(rule), client, user).map_err(|_| {
+        let mut permissions = Permissions { rules: Vec::new(), otherwise: false };
+        rule.rules_for(&acl, client, user, &mut permissions.rules).map_err(|_| {
             ApiError::bad_request(format!(
                 "this client cannot connect, because its name would change the meaning of the filter of rule \
                  {}; choose a name without `+`, `#` and `$`",

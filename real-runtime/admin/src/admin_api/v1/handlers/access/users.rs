@@ -14,9 +14,9 @@ use quorate_common::admin_types::v1::access::{
     HashedUser, IMPORTED_USERS_MAX, SettingSource, SettingsChanged, User, UserImport, UserPage, UserPassword,
     UserQuery, UsersQuery,
 };
-use quorate_common::config::Config;
-use quorate_node::access::FileAccess;
+use quorate_common::config::{Config, explain_names};
 use quorate_node::access::users::{self, User as Stored};
+use quorate_node::access::{FileAccess, rules};
 use quorate_node::auth::{PasswordFileError, Passwords, SCRAM, check_name, password_line};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
@@ -75,6 +75,8 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
             return Err(already_exists(&name));
         }
         warn_about_logins(call.config(), files, settings, changed);
+        let acl = rules::effective(files, settings);
+        changed.warnings.extend(explain_names(&acl, "", Some(&name)).map(|problem| problem.to_string()));
         Ok(users::set(&name, &hash))
     });
     changed.await.map(Json)
