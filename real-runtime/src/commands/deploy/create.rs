@@ -46,7 +46,7 @@ pub(crate) struct Options {
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<Target>,
     /// The topics that the cluster archives
-    #[arg(long, value_name = "FILTER", default_value = "lab/#", value_parser = parse_filter)]
+    #[arg(long, value_name = "FILTER", default_value = "#", value_parser = parse_filter)]
     archive: String,
     /// Delete archived readings at this age, such as 90d or 2y [default: never]
     #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
@@ -232,10 +232,11 @@ fn plan(options: &Options, lab: &Lab, founders: &[Founder]) -> String {
         Ok(replicas @ 2..) => replica_count::fault_tolerance(replicas.into()),
         _ => "a single node tolerates no failure".to_owned(),
     };
+    let topics = if options.archive == "#" { "all topics" } else { &options.archive };
     let settings = fields([
         ("nodes", tolerance),
         ("security", format!("TLS and passwords, with the CA in {}", lab.folder.join("certs").display())),
-        ("archive", format!("{}, kept {}", options.archive, describe_retention(options.keep))),
+        ("archive", format!("{topics}, kept {}", describe_retention(options.keep))),
         (
             "",
             format!(
