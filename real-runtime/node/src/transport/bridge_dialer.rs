@@ -44,6 +44,7 @@ pub(crate) async fn dial(
         .as_ref()
         .and_then(|name| name.parse::<Host>().ok())
         .map(|host| host.at(address.port()));
+    let uses_tls = options.uses_tls_at(address);
     let credentials =
         spawn_blocking(move || Credentials::read(&options)).await.map_err(|error| error.to_string())??;
     let resolved =
@@ -51,7 +52,9 @@ pub(crate) async fn dial(
     let stream = connect_to_any(&TokioNet, address, &resolved)
         .await
         .map_err(|error| format!("cannot connect: {error}"))?;
-    let Some(connector) = &credentials.tls else { return Ok((Box::new(stream), credentials.password)) };
+    let Some(connector) = credentials.tls.as_ref().filter(|_| uses_tls) else {
+        return Ok((Box::new(stream), credentials.password));
+    };
     let stream = tls::handshake(connector, name.as_ref().unwrap_or(address), stream).await;
     let stream =
         stream.map_err(|error| format!("the TLS handshake failed: {}", tls::describe_error(&error)))?;

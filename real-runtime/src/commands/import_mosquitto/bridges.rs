@@ -202,6 +202,14 @@ impl Bridge<'_> {
         let lines: Vec<_> = CA_OPTIONS.iter().flat_map(|option| section.all(option)).collect();
         let os_certs = section.enabled("bridge_tls_use_os_certs")?;
         if lines.is_empty() && os_certs.is_none() {
+            let has_tls_port = |line: &&Directive| line.words().any(|word| word.ends_with(":8883"));
+            if let Some(line) = section.single("address")?.filter(has_tls_port) {
+                line.note(
+                    "the bridge has no CA, so mosquitto does not encrypt it, although 8883 is the port for TLS; \
+                     to use TLS, remove `tls = false`",
+                );
+                table["tls"] = value(false);
+            }
             return Ok(());
         }
         table["tls"] = value(true);

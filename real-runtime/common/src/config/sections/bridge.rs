@@ -16,6 +16,8 @@ use std::time::Duration;
 
 const BRIDGES_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 64;
+/// The registered port of MQTT over TLS.
+const TLS_PORT: u16 = 8883;
 
 section! {
     name = "bridge";
@@ -62,7 +64,8 @@ section! {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"./central-password\""]
         pub password_file: Option<PathBuf> = None,
-        /// Whether to use TLS. By default, TLS is used if `ca`, `certificate`, `server_name` or `alpn` is set.
+        /// Whether to use TLS. By default, TLS is used for port 8883 and its fallback addresses, and if `ca`,
+        /// `certificate`, `server_name` or `alpn` is set.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "true"]
         pub(crate) tls: Option<bool> = None,
@@ -190,13 +193,19 @@ impl BridgeOptions {
         self.address.iter().chain(&self.fallback_addresses)
     }
 
+    /// Whether the connection to any address uses TLS.
     pub fn uses_tls(&self) -> bool {
-        self.tls.unwrap_or(
-            self.ca.is_some()
-                || self.certificate.is_some()
-                || self.server_name.is_some()
-                || self.alpn.is_some(),
-        )
+        self.addresses().any(|address| self.uses_tls_at(address))
+    }
+
+    /// Whether the connection to `address` uses TLS. A fallback is never less protected than the first address.
+    pub fn uses_tls_at(&self, address: &Address) -> bool {
+        let has_tls_port = self.address.iter().chain([address]).any(|address| address.port() == TLS_PORT);
+        self.tls.unwrap_or(has_tls_port || self.has_tls_options())
+    }
+
+    fn has_tls_options(&self) -> bool {
+        self.ca.is_some() || self.certificate.is_some() || self.server_name.is_some() || self.alpn.is_some()
     }
 
     /// Returns a copy. If another of `all` bridges has the same `client_id`, the copy's default
@@ -270,9 +279,8 @@ impl BridgeOptions {
             "key",
             "and `bridge.certificate` belong together; set both",
         )?;
-        let needs_tls = BridgeOptions { tls: None, ..self.clone() }.uses_tls();
         require(
-            self.uses_tls() || !needs_tls,
+            self.uses_tls() || !self.has_tls_options(),
             "tls",
             "is false, but TLS options are set; remove it or them",
         )?;
@@ -398,6 +406,23 @@ mod tests {
         for (bridge, id) in bridges.into_iter().zip(["a", "b", "y"]) {
             let topic = bridge.local_status_topic.expect("a default");
             assert_eq!(topic.as_str(), format!("$SYS/broker/connection/{id}/state"));
+        }
+    }
+
+    #[test]
+    fn port_8883_implies_tls_unless_it_is_turned_off() {
+        for (options, expected) in [
+            ("address = 'a:8883'\nfallback_addresses = ['b:1883']", [true, true]),
+            ("address = 'a:1883'\nfallback_addresses = ['b:8883']", [false, true]),
+            ("address = 'a:1883'\nfallback_addresses = ['b:1883']\nalpn = 'mqtt'", [true, true]),
+            ("address = 'a:8883'\nfallback_addresses = ['b:8883']\ntls = false", [false, false]),
+        ] {
+            let bridge: super::BridgeOptions = toml::from_str(options).expect("valid");
+            assert_eq!(
+                Vec::from_iter(bridge.addresses().map(|it| bridge.uses_tls_at(it))),
+                expected,
+                "{options}"
+            );
         }
     }
 

@@ -105,10 +105,9 @@ struct Flags {
     /// How long the remote broker keeps the session [default: for ever]
     #[arg(long, value_name = "SECONDS")]
     session_expiry_s: Option<u32>,
-    /// Use TLS, also without --ca or --certificate
-    #[arg(long)]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    tls: bool,
+    /// Use TLS, or not with --tls=false [default: for port 8883, and with --ca, --certificate or --server-name]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    tls: Option<bool>,
 }
 
 pub(in crate::commands::admin) fn execute(admin: &AdminOptions, action: &Action) -> Result<(), Failure> {
