@@ -9,6 +9,7 @@ mod password_cost;
 mod payloads;
 mod reload;
 mod single_node;
+mod unconfigured;
 
 use std::net::SocketAddr;
 use tests::{Client, Cluster, ConnectExt as _, Process, Workdir, eventually, v3};

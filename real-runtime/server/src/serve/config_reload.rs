@@ -6,7 +6,7 @@ use super::reload::{
 };
 use super::renewal::{self, Renewals};
 use super::table_reload::{self, AppliedTables};
-use super::{ServeArgs, load_config};
+use super::{ServeArgs, load_config, protected_data};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_admin::admin_api::{ReloadFiles, SharedGuard};
 use quorate_common::admin_types::to_json;
@@ -146,6 +146,12 @@ impl<S: Stream> Reloader<S> {
         let args = self.args.clone();
         match read_blocking(move || load_config(&args)).await {
             Ok(config) => {
+                // A reload can add the first access rule. Only a start removes the protection.
+                if protected_data::restricts_access(&config) {
+                    let running = self.config.clone();
+                    let recorded = read_blocking(move || protected_data::record(&running, true)).await;
+                    report.errors.extend(recorded.err());
+                }
                 let tables = table_reload::apply(&self.node, &self.config, &config, &mut report).await;
                 report.changes = self.apply_options(&config, values, log, tables);
             }

@@ -11,6 +11,7 @@ mod member_certificate;
 mod memory_shares;
 mod open;
 mod probe_net;
+mod protected_data;
 mod rejoin;
 pub mod reload;
 mod renewal;
@@ -129,6 +130,9 @@ async fn start(
     ReservedDescriptors { refused, handshakes }: ReservedDescriptors,
     signals: &mut dyn ShutdownSignal,
 ) -> Result<(), Failure> {
+    if args.config.is_none() {
+        protected_data::check_unconfigured(&config.data)?;
+    }
     let bundle_source = join_bundle::source(&in_file, args.config.as_deref());
     if config.recovery.rejoin {
         if listen::unless_stopped(rejoin::run(&config), signals).await?.is_none() {
@@ -285,6 +289,7 @@ async fn serve(
     let damaged_snapshots = data.damaged_snapshots();
     let configured = Listeners::new(config);
     let Opened { node, disk, boot_epoch } = open(config, &configured, data, passwords)?;
+    protected_data::record(config, protected_data::restricts_access(config))?;
     // A real process frees its sockets and files faster by exiting.
     let _handlers = simulation::is_active().then(|| HandlersGuard(node.borrow().member_calls()));
     let (admission, keys) = (net.admission().clone(), net.keys().clone());
