@@ -6,6 +6,8 @@ mod backups;
 #[cfg(full_campaign)]
 mod copies;
 #[cfg(full_campaign)]
+mod downloads;
+#[cfg(full_campaign)]
 mod lost_machines;
 #[cfg(full_campaign)]
 mod transfers;

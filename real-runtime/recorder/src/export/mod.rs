@@ -42,6 +42,7 @@ pub use table::{Format, Layout};
 pub use time::{
     TimeRange, ambiguous_age_warning, describe_utc, parse_zone, portable_zone, resolve_local_day,
 };
+pub use warnings::describe_gap;
 
 use crate::archive::Row;
 use destination::Destination;
@@ -90,6 +91,23 @@ pub fn run_in_node(
         Reader::open_own(&request.database).and_then(|it| Export::with_reader(request, it, is_visible));
     let result = export.and_then(|mut export| export.write(output, is_terminal));
     result.map_err(ExportError::into_node_failure)
+}
+
+/// The warnings for a copy of the selected rows of an archive that this process is writing: its gaps, and the
+/// filters that match no topic that `is_visible`.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn selection_warnings(
+    request: &Request,
+    is_visible: &dyn Fn(&str) -> bool,
+) -> Result<Vec<String>, Failure> {
+    let warnings = Reader::open_own(&request.database).and_then(|reader| {
+        let selection =
+            Selection::find(&reader, &request.filters, &request.exceptions, request.range, is_visible)?;
+        warnings::of_selection(&reader, &selection, &request.layout.zone)
+    });
+    warnings.map_err(ExportError::into_node_failure)
 }
 
 /// Refuses an `output` that is a database, or part of one. `None` is standard output.

@@ -7,6 +7,8 @@ use super::scan::{Outcome, Selection, period};
 use super::time::{TimeRange, describe};
 use crate::archive;
 use jiff::tz::TimeZone;
+use quorate_common::admin_types::archive::ArchiveGap;
+use quorate_common::admin_types::to_json;
 use quorate_common::escape::plain;
 use rusqlite::{Connection, OptionalExtension as _};
 
@@ -17,15 +19,7 @@ pub(super) fn collect(
     columns: &FieldColumns,
     zone: &TimeZone,
 ) -> Result<Vec<String>, ExportError> {
-    let mut warnings = gaps(reader, selection.range, zone)?;
-    warnings.extend(reader.missing_log()?);
-    warnings.extend(selection.unmatched.iter().map(|filter| describe_unmatched(filter.as_str())));
-    warnings.extend(selection.unused_exceptions.iter().map(|filter| {
-        format!(
-            "--except {:?} has no effect, because it matches none of the selected topics",
-            filter.as_str()
-        )
-    }));
+    let mut warnings = of_selection(reader, selection, zone)?;
     if outcome.has_deletions {
         warnings.push(
             "some messages were deleted before the export reached them, probably by the retention".to_owned(),
@@ -38,6 +32,24 @@ pub(super) fn collect(
     } else {
         warnings.push(format!("the export is empty: {}", explain_empty(reader, selection, zone)?));
     }
+    Ok(warnings)
+}
+
+/// The warnings that do not depend on the format.
+pub(super) fn of_selection(
+    reader: &Reader,
+    selection: &Selection,
+    zone: &TimeZone,
+) -> Result<Vec<String>, ExportError> {
+    let mut warnings = gaps(reader, selection.range, zone)?;
+    warnings.extend(reader.missing_log()?);
+    warnings.extend(selection.unmatched.iter().map(|filter| describe_unmatched(filter.as_str())));
+    warnings.extend(selection.unused_exceptions.iter().map(|filter| {
+        format!(
+            "--except {:?} has no effect, because it matches none of the selected topics",
+            filter.as_str()
+        )
+    }));
     Ok(warnings)
 }
 
@@ -73,13 +85,21 @@ fn read_gaps(
          WHERE last >= ?1 AND first < ?2 ORDER BY id",
     )?;
     let gaps = statement.query_map([range.since_ms, range.until_ms], |row| {
-        let (from, to) = (describe(row.get(0)?, zone), describe(row.get(1)?, zone));
-        let reason: String = row.get(2)?;
-        let of_archive = serde_json::from_value(reason.as_str().into()).ok().filter(|_| is_archive);
-        let cause = of_archive.map_or_else(|| cause(&reason), archive::cause);
-        Ok(format!("{cause}, so messages from {from} to {to} may be missing ({})", plain(&reason)))
+        Ok(gap_warning((row.get(0)?, row.get(1)?), &row.get::<_, String>(2)?, is_archive, zone))
     })?;
     gaps.collect()
+}
+
+/// The warning for a gap of the archive.
+pub fn describe_gap(gap: &ArchiveGap, zone: &TimeZone) -> String {
+    gap_warning((gap.from_ms, gap.to_ms), to_json(&gap.reason).as_str().unwrap_or_default(), true, zone)
+}
+
+fn gap_warning((from_ms, to_ms): (i64, i64), reason: &str, is_archive: bool, zone: &TimeZone) -> String {
+    let (from, to) = (describe(from_ms, zone), describe(to_ms, zone));
+    let of_archive = serde_json::from_value(reason.into()).ok().filter(|_| is_archive);
+    let cause = of_archive.map_or_else(|| cause(reason), archive::cause);
+    format!("{cause}, so messages from {from} to {to} may be missing ({})", plain(reason))
 }
 
 fn cause(reason: &str) -> &'static str {

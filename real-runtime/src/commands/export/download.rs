@@ -5,12 +5,14 @@ use crate::commands::admin::api::{Api, with_query};
 use crate::commands::bench::{PASSWORD_VARIABLE, read_password};
 use hyper::StatusCode;
 use percent_encoding::percent_decode;
-use quorate_common::admin_types::archive::{ExportQuery, WARNINGS_TRAILER};
+use quorate_common::admin_types::archive::{
+    ArchiveGaps, ArchiveGapsQuery, ExportQuery, LATEST_MS, WARNINGS_TRAILER,
+};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::ErrorBody;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use quorate_recorder::export::{check_output, portable_zone};
+use quorate_recorder::export::{Request, check_output, describe_gap, describe_utc, portable_zone};
 use serde_json::Value;
 use std::env;
 use std::fs::{File, Permissions};
@@ -27,6 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Writes the export to the file `output`, or else to standard output. Returns warnings for the user.
 pub(super) fn run(
     options: &Options,
+    request: &Request,
     mut query: ExportQuery,
     is_sqlite: bool,
     output: Option<&Path>,
@@ -42,7 +45,7 @@ pub(super) fn run(
     let path =
         if is_sqlite { database_path(&query)? } else { with_query("/archive/readings", &parameters(&query)) };
 
-    let (api, mut written, mut trailer, mut has_begun) = (connect(options)?, Ok(()), None, false);
+    let (mut api, mut written, mut trailer, mut has_begun) = (connect(options)?, Ok(()), None, false);
     let response = api.download(&path, TIMEOUT, &mut |frame| {
         has_begun = true;
         match frame.into_data() {
@@ -71,13 +74,33 @@ pub(super) fn run(
         )));
     }
     api.success_body(response)?;
-    target.finish().map_err(unwritable)?;
     let warnings = trailer.and_then(|value| {
         serde_json::from_slice::<Vec<String>>(&Vec::from_iter(percent_decode(value.as_bytes()))).ok()
     });
-    let lost =
-        || vec!["a proxy has removed the export's warnings; see `quorate archive` for gaps".to_owned()];
-    Ok(warnings.unwrap_or_else(lost).iter().map(|warning| plain(warning).into_owned()).collect())
+    let warnings = match warnings.map_or_else(|| fetch_gaps(&mut api, request), Ok) {
+        Ok(warnings) => warnings,
+        Err(error) if options.partial => vec![format!("cannot check the export for gaps: {error}")],
+        Err(error) => {
+            return Err(Failure::run(format!(
+                "cannot confirm that the export is complete: {error}; try again, or accept that with --partial"
+            )));
+        }
+    };
+    target.finish().map_err(unwritable)?;
+    Ok(warnings.iter().map(|warning| plain(warning).into_owned()).collect())
+}
+
+/// The warnings for an export whose trailer a proxy has removed, as nginx does.
+fn fetch_gaps(api: &mut Api, request: &Request) -> Result<Vec<String>, Failure> {
+    // An age would select a later period than it did for the export.
+    let instant = |ms| (0..LATEST_MS).contains(&ms).then(|| describe_utc(ms));
+    let query =
+        ArchiveGapsQuery { since: instant(request.range.since_ms), until: instant(request.range.until_ms) };
+    let ArchiveGaps { gaps } = api.get(&with_query("/archive/gaps", &query))?;
+    let mut warnings = Vec::from_iter(gaps.iter().map(|gap| describe_gap(gap, &request.layout.zone)));
+    warnings
+        .push("a proxy has removed the export's warnings about filters and values, if it had any".to_owned());
+    Ok(warnings)
 }
 
 fn connect(options: &Options) -> Result<Api, Failure> {

@@ -139,7 +139,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
             ));
         }
         (Some(_), false) => export::run(&request, output)?,
-        (None, is_sqlite) => download::run(options, query, is_sqlite, output)?,
+        (None, is_sqlite) => download::run(options, &request, query, is_sqlite, output)?,
     };
     warnings.iter().for_each(|warning| warn(warning));
     Ok(())

@@ -132,8 +132,11 @@ impl Query {
                 let copied = view().and_then(|view| view.copy_to(&scratch.path, range, &is_selected, limits));
                 let file = copied.and_then(|()| Ok(File::open(&scratch.path)?));
                 let removed = fs::remove_file(&scratch.path);
+                // A gap that began during the copy must be reported too.
+                let warnings =
+                    export::selection_warnings(&request, &is_visible).map_err(|it| it.to_string())?;
                 file.and_then(|mut file| Ok(removed.and_then(|()| io::copy(&mut file, &mut output))?))
-                    .map(|_| Vec::new())
+                    .map(|_| warnings)
             }
             QueryKind::Plot(query) if !is_visible(&query.topic) => {
                 return Err("the user may not read this topic".to_owned());

@@ -34,6 +34,9 @@ pub(super) trait RequestBody: Sized + 'static {
 
 /// A type that a handler returns as the response body.
 pub(super) trait ResponseBody: 'static {
+    /// Whether only the last chunk of HTTP/1.1 shows that the body is complete.
+    const NEEDS_CHUNKS: bool = false;
+
     fn encode(self) -> Response<Body>;
     /// The OpenAPI `content` object.
     fn content(schemas: &mut SchemaGenerator) -> Value;
@@ -111,6 +114,8 @@ impl ResponseBody for JsonLines {
 }
 
 impl ResponseBody for Download {
+    const NEEDS_CHUNKS: bool = true;
+
     fn encode(self) -> Response<Body> {
         let mut response = with_headers(StatusCode::OK, self.0, self.1);
         response.headers_mut().insert(TRAILER, HeaderValue::from_static(WARNINGS_TRAILER));

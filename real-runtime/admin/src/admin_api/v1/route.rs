@@ -32,6 +32,8 @@ pub(super) struct Route {
     pub(super) is_bulk: bool,
     /// Whether the route reads history, for the admin role or with the rights of an MQTT user.
     pub(super) is_for_readers: bool,
+    /// See [`ResponseBody::NEEDS_CHUNKS`].
+    pub(super) needs_chunks: bool,
     /// The route's handler, which takes the query string and the request body.
     pub(super) handler: Handler,
     pub(super) query_schema: fn(&mut SchemaGenerator) -> Schema,
@@ -60,6 +62,7 @@ impl Route {
             body_bytes_max: |_| BODY_BYTES_MAX,
             is_bulk: false,
             is_for_readers: false,
+            needs_chunks: R::NEEDS_CHUNKS,
             handler: Box::new(move |call, query, body| {
                 Box::pin(
                     async move { Ok(handler(call, parse_query(&query)?, B::decode(body)?).await?.encode()) },

@@ -14,7 +14,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode, Version};
 use quorate_common::admin_types::v1::{ErrorBody, Role};
 use quorate_common::escape::{escape_json, plain};
 use quorate_node::node::Node;
@@ -30,6 +30,10 @@ use tokio::time::timeout;
 const BODY_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of a client's method and path in a log line, in characters.
 const LOGGED_CHARS_MAX: usize = 100;
+
+/// In HTTP/1.0, a closed connection is the normal end of a body (RFC 9112, section 6.3).
+const NEEDS_HTTP_1_1: &str = "a download needs HTTP/1.1, because in HTTP/1.0 an interrupted one looks complete; \
+                              if nginx forwards this request, add `proxy_http_version 1.1;` beside its `proxy_pass`";
 
 /// Marks the response to a request whose credentials were accepted.
 #[derive(Clone, Copy)]
@@ -86,6 +90,9 @@ impl Router {
             };
             is_admin = role == Role::Admin;
             let route = route.ok_or_else(|| no_route(&allowed))?;
+            if route.needs_chunks && head.version < Version::HTTP_11 {
+                return Err(ApiError::new(StatusCode::HTTP_VERSION_NOT_SUPPORTED, NEEDS_HTTP_1_1));
+            }
             let body = read_body(body, (route.body_bytes_max)(&self.server.config)).await?;
             let call = Call::new(self.server.clone(), role, peer, permissions);
             let query = head.uri.query().unwrap_or_default().to_owned();

@@ -69,6 +69,14 @@ export async function fetchPlot({ topic, field }, { since, until }, steps, signa
 }
 
 /**
+ * The gaps of a period. It fails if the cluster cannot tell whether readings are missing.
+ * @param {{ since: string, until: string }} times
+ * @param {AbortSignal} signal
+ * @returns {Promise<import("quorate-api").Schemas["ArchiveGaps"]>}
+ */
+export const fetchGaps = (times, signal) => read("gaps", times, signal);
+
+/**
  * All readings of `topics` as CSV. It resolves only after the last byte, so a file is never incomplete.
  * @param {string[]} topics at least one
  * @param {{ since: string, until: string }} times

@@ -4,14 +4,14 @@ import { RequestError, TokenError, tokens } from "../api.js";
 import { fixedTimes, formatLink, parseLink, VIEW } from "../archive/link.js";
 import { TopicPicker } from "../archive/picker.js";
 import { Plots } from "../archive/plots.js";
-import { fetchReadings, isMissingArchive } from "../archive/queries.js";
+import { fetchGaps, fetchReadings, isMissingArchive } from "../archive/queries.js";
 import { RangeControls } from "../archive/range.js";
 import { readerForm } from "../archive/reader.js";
 import { saveCsv } from "../csv.js";
 import { make, sentence, setText } from "../dom.js";
 import { checkbox } from "../fields.js";
 import { showRole } from "../login.js";
-import { bytes } from "../numbers.js";
+import { bytes, plural } from "../numbers.js";
 import { button } from "../tables.js";
 
 /** @typedef {import("../archive/link.js").Link} Link */
@@ -163,8 +163,11 @@ export class HistoryPanel {
     this.#render();
     try {
       const file = await fetchReadings(topics, times, signal);
+      const { gaps } = await fetchGaps(times, signal);
       saveCsv(topics.length > 1 ? "readings" : topics[0], file);
-      this.#showNote("good", `Downloaded ${bytes(file.size)}.`);
+      const done = `Downloaded ${bytes(file.size)}.`;
+      if (gaps.length) this.#showNote("error", `${done} The file can lack readings, because its period has ${plural(gaps.length, "gap")}.`);
+      else this.#showNote("good", done);
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
       this.#showNote("error", `${signal.aborted ? "The download was cancelled." : sentence(error.message)} No file was saved.`);
