@@ -157,6 +157,9 @@ impl FeatureLevel {
     #[doc(hidden)]
     pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;
 
+    /// A recording subscription does not get a bridge's copy of the current retained message.
+    pub(crate) const UNRECORDED_COPIES: FeatureLevel = FeatureLevel::SEVENTH;
+
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::SEVENTH;
 

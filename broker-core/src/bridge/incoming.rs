@@ -113,6 +113,7 @@ impl Incoming {
     /// Marks a translated message that a subscription has fetched.
     fn mark_copy(&mut self, publish: &mut Publish, arrival: Arrival, ends: &Endpoints<'_>) {
         let resent = match arrival {
+            Arrival::Repeated(repetition) => return repetition.mark(&mut publish.properties),
             Arrival::Late => Resent::Possibly,
             Arrival::InBurst if ends.config.retain && map(&ends.config.outgoing, publish).is_some() => {
                 self.echoes.push((publish.topic.clone(), publish.payload.clone()));

@@ -7,9 +7,14 @@
 //!
 //! A mosquitto that connects to this site queues a further copy for each attempt to connect. For it, the
 //! repetitions of that first message count as copies too.
+//!
+//! If the other broker has a backlog, the real copy follows that backlog, and repeats its last payload. Such a
+//! [`Repetition`] is kept out of recordings: once for each topic of a fetch, and any number of times for a
+//! connecting mosquitto.
 
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::Publish;
+use crate::message::marks::Repetition;
 use crate::topic::TopicFilter;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -31,6 +36,8 @@ const TOPICS_MAX: usize = 1 << 20;
 pub(crate) enum Arrival {
     InBurst,
     Late,
+    /// In the burst, after an equal message.
+    Repeated(Repetition),
 }
 
 /// The fetches of one connection whose copies may still arrive.
@@ -49,8 +56,28 @@ struct Fetch {
     filter: TopicFilter,
     since: Instant,
     arrival: Arrival,
-    /// The hashes of the topics that have had a retained message, each with the hash of its first payload.
-    seen: BTreeMap<u64, u64>,
+    /// The topics that have had a retained message, by their hashes.
+    seen: BTreeMap<u64, Payloads>,
+}
+
+/// The hashes of a topic's retained payloads during one fetch.
+#[derive(Debug)]
+struct Payloads {
+    first: u64,
+    latest: u64,
+    /// How a repetition of `latest` is marked. `None` if no further copy is expected.
+    repetition: Option<Repetition>,
+}
+
+impl Payloads {
+    /// Records the next payload, and returns its mark if it repeats the previous one.
+    fn advance(&mut self, payload: u64, expects_repetitions: bool) -> Option<Repetition> {
+        if std::mem::replace(&mut self.latest, payload) != payload {
+            self.repetition = self.repetition.and(Some(Repetition::OfLater));
+            return None;
+        }
+        if expects_repetitions { self.repetition } else { self.repetition.take() }
+    }
 }
 
 impl CopyDetector {
@@ -92,12 +119,20 @@ impl CopyDetector {
             let payload = xxh64(&publish.payload, 0);
             match fetch.seen.entry(xxh64(topic.as_bytes(), 0)) {
                 Entry::Vacant(entry) => {
-                    entry.insert(payload);
+                    entry.insert(Payloads {
+                        first: payload,
+                        latest: payload,
+                        repetition: Some(Repetition::OfFirst),
+                    });
                     (arrival, is_first) = (Some(fetch.arrival), true);
                     break;
                 }
-                Entry::Occupied(first) if self.expects_repetitions && *first.get() == payload => {
-                    arrival = (fetch.arrival == Arrival::InBurst).then_some(Arrival::InBurst);
+                Entry::Occupied(mut seen) if fetch.arrival == Arrival::InBurst => {
+                    let repetition = seen.get_mut().advance(payload, self.expects_repetitions);
+                    arrival = match self.expects_repetitions && seen.get().first == payload {
+                        true => Some(Arrival::InBurst),
+                        false => repetition.map(Arrival::Repeated).or(arrival),
+                    };
                 }
                 Entry::Occupied(_) => {}
             }

@@ -19,6 +19,8 @@ const ECHO: u32 = 1 << 5;
 const ORIGIN_TIME: u32 = 1 << 6;
 /// The further identifiers are the [decision of a router](super::next_hops).
 pub(super) const ROUTED: u32 = 1 << 7;
+const REPEATS_FIRST: u32 = 1 << 8;
+const REPEATS_LATER: u32 = 1 << 9;
 
 /// The largest Subscription Identifier that a packet can carry.
 const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
@@ -66,7 +68,39 @@ impl Resent {
     }
 }
 
+/// A retained message that has the payload of its predecessor, during a bridge's burst of copies. It is probably
+/// the copy that follows the topic's backlog. Only recording subscriptions treat it as one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Repetition {
+    /// It repeats the first message of its topic, which is itself marked as [`Resent`].
+    OfFirst,
+    OfLater,
+}
+
+impl Repetition {
+    /// Marks a message that has no marks yet.
+    pub(crate) fn mark(self, properties: &mut PublishProperties) {
+        properties.subscription_ids = vec![match self {
+            Repetition::OfFirst => REPEATS_FIRST,
+            Repetition::OfLater => REPEATS_LATER,
+        }];
+    }
+}
+
 impl Message {
+    /// Whether this message is marked as a [`Repetition`].
+    pub(crate) fn is_repetition(&self) -> bool {
+        self.has_flag(REPEATS_FIRST | REPEATS_LATER)
+    }
+
+    /// Whether a bridge has sent this message only as a copy of `current`, the retained message of its topic.
+    pub(crate) fn duplicates(&self, current: &Message) -> bool {
+        // A fetch has one copy. If the first message was not stored, it has already counted as that copy.
+        let is_marked =
+            self.has_flag(COPY | ECHO | REPEATS_LATER) || (self.has_flag(REPEATS_FIRST) && current.is_copy());
+        is_marked && self.payload == current.payload
+    }
+
     /// Whether a shard must treat this retained message as a copy of an old one.
     pub(crate) fn is_copy(&self) -> bool {
         self.has_flag(COPY | ECHO)

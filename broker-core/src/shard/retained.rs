@@ -129,6 +129,15 @@ impl RetainedMessages {
             && age.is_none_or(is_unconfirmed)
     }
 
+    /// Whether `message` is a bridge's copy of the message that its topic retains.
+    pub(super) fn has_original_of(&self, message: &Message, messages: &MessageStore) -> bool {
+        (message.is_copy() || message.is_repetition())
+            && self
+                .by_topic
+                .get(&message.topic)
+                .is_some_and(|offset| message.duplicates(messages.get(*offset)))
+    }
+
     /// Like [`RetainedMessages::set`], and remembers the replaced payload for
     /// [`RetainedMessages::is_outdated_echo`].
     pub(super) fn replace(

@@ -91,6 +91,7 @@ impl Client<'_> {
         let Some(copies) = connected.cold.bridge_copies.as_mut().filter(|_| !is_own_state) else { return };
         let resent = match copies.detector.on_publish(topic.as_str(), publish, is_pipelined, now) {
             None => return,
+            Some(Arrival::Repeated(repetition)) => return repetition.mark(&mut publish.properties),
             Some(Arrival::Late) => Resent::Possibly,
             Some(Arrival::InBurst) if copies.subscribed.iter().any(|filter| filter.matches(topic)) => {
                 Resent::echo(copies.confirmed_at, now)

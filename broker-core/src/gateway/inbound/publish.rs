@@ -142,7 +142,10 @@ impl Client<'_> {
         let may_have_lost_retain = !message.retain && self.conn.is_local_bridge() && is_marked();
         let is_deletion = message.payload.is_empty() && (message.retain || may_have_lost_retain);
         // The bridges of older versions would forward the marks.
-        if may_have_lost_retain || (is_copy && self.shared.turn.annotator.level < FeatureLevel::MESSAGE_MARKS)
+        let level = self.shared.turn.annotator.level;
+        if may_have_lost_retain
+            || (is_copy && level < FeatureLevel::MESSAGE_MARKS)
+            || (level < FeatureLevel::UNRECORDED_COPIES && !self.conn.is_peer && message.is_repetition())
         {
             message.properties.subscription_ids.clear();
         }

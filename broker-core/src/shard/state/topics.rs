@@ -463,6 +463,8 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> bool {
         self.queue_retained_early(&message.topic, context, effects);
+        let is_duplicate = context.level >= FeatureLevel::UNRECORDED_COPIES
+            && self.retained.has_original_of(message, &self.messages);
         let mut shortens_lifetime = false;
         if is_to_be_retained(message) {
             let previous = self.retained_of(&message.topic, context.level);
@@ -488,6 +490,10 @@ impl Topics {
         let groups = if self.shared.queues_for(message) { self.shared.targets(message) } else { Vec::new() };
         let mut matched =
             recipients.iter().any(|it| !self.participants.is_archive(it)) || !queueing_gateways.is_empty();
+        if is_duplicate {
+            // A recording would show the copy as a new reading.
+            recipients.retain(|it| !it.is_recording || it.group.is_some());
+        }
         // Store up to two copies: one pinned in memory, and one that may move to disk with session queues.
         let (mut stored, mut sealable, mut timestamped) = (None, None, None);
         for mut recipient in recipients.drain(..) {

@@ -3,7 +3,7 @@
 use super::{config, connack, publishes, rule, suback};
 use broker_core::codec::encode;
 use broker_core::internal::activity::{Activity, Diagnostics, SilenceRule, TABLE_BYTES_MAX};
-use broker_core::internal::annotation::MessageOptions;
+use broker_core::internal::annotation::{MessageOptions, RECORDING_ID};
 use broker_core::internal::bridge::{BridgeConfig, Protocol};
 use bytes::BytesMut;
 use quorate_testbed::bridge::Remote;
@@ -313,5 +313,66 @@ fn a_bridged_deletion_is_no_sign_of_life() {
         assert_eq!(value_after(keeps_retain), b"-80");
         assert_eq!(value_after(false).is_empty(), keeps_retain, "an empty heartbeat is a reading");
         assert_eq!(bed.drain_payloads(listener), ["-80", "", ""]);
+    }
+}
+
+fn add_absent_recorder(bed: &mut Testbed) {
+    let recorder = bed.connect("recorder", false);
+    let Packet::Subscribe(mut request) = subscribe("lab/#", QOS1) else { unreachable!() };
+    request.properties.subscription_id = Some(RECORDING_ID);
+    bed.send(recorder, Packet::Subscribe(request));
+    assert!(matches!(bed.next(recorder), Some(Packet::SubAck(_))));
+    bed.drop_connection(recorder);
+}
+
+fn recorded(bed: &mut Testbed) -> Vec<String> {
+    let recorder = bed.connect("recorder", true);
+    bed.drain_payloads(recorder)
+}
+
+#[test]
+fn a_connecting_bridge_adds_no_copy_to_a_recording() {
+    for (shape, is_v5) in [(SINGLE, false), (THREE, true)] {
+        let mut bed = Testbed::with(shape, |config| config.messages = Some(MessageOptions::default()));
+        add_absent_recorder(&mut bed);
+        // The last connection has a backlog, with a copy from each attempt to connect.
+        for sent in [&["20"][..], &["20", "20"], &["20", "21", "21", "22", "22", "22"]] {
+            let bridge = connect_edge(&mut bed, is_v5, sent);
+            bed.advance(Duration::from_secs(5));
+            bed.drop_connection(bridge);
+        }
+        let bridge = connect_edge(&mut bed, is_v5, &["22"]);
+        bed.advance(Duration::from_secs(5));
+        bed.send(bridge, retain(STATE, "22", QOS1, 9));
+        assert_eq!(recorded(&mut bed), ["20", "21", "22", "22"], "only a later repetition is a reading");
+    }
+}
+
+#[test]
+fn a_fetch_adds_no_copy_to_a_recording_and_keeps_repeated_readings() {
+    for backlog in [&[][..], &["21"], &["20", "20"], &["21", "21"], &["21", "22"], &["21", "22", "22"]] {
+        let bridge = BridgeConfig {
+            protocol: Protocol::V311,
+            incoming: vec![rule("lab/#", "", "")],
+            outgoing: Vec::new(),
+            addresses: vec!["only".to_owned()],
+            clean_start: true,
+            ..config()
+        };
+        let mut bed = Testbed::with(SINGLE, |config| {
+            config.bridges.push(bridge);
+            config.messages = Some(MessageOptions::default());
+        });
+        add_absent_recorder(&mut bed);
+        let writer = bed.connect_with(clean("writer"));
+        bed.publish(writer, retained(STATE, "20"));
+        let remote = bed.accept(connack(false));
+        assert!(matches!(bed.remote_next(remote), Some(Packet::Subscribe(_))));
+        bed.remote_send(remote, &suback(1, ReasonCode::GrantedQoS2));
+        let copy = backlog.last().unwrap_or(&"20");
+        for (id, value) in (1..).zip(backlog.iter().chain([copy])) {
+            bed.remote_send(remote, &retain(STATE, value, QOS1, id));
+        }
+        assert_eq!(recorded(&mut bed), [&["20"], backlog].concat());
     }
 }
