@@ -1,4 +1,17 @@
 //! Classifies payloads and JSON values. A number keeps its digits, because it is never converted to a float.
+//!
+//! | payload | CSV | JSON |
+//! |---|---|---|
+//! | `-3.50`, `1e5`, `12345678901234567890123` | unchanged | the same number |
+//! | `+05.30`, or `5.30` with spaces around it | `5.30` | `5.30` |
+//! | `nan`, `inf`, `-Infinity` | unchanged | a string, because JSON has no such numbers |
+//! | `1e999`, `1e-999`, also within JSON | unchanged | a string, because many parsers refuse numbers beyond a 64-bit float |
+//! | `true`, `false`, a JSON object or array | the JSON on one line | the same value |
+//! | `open` | `open` | `"open"` |
+//! | `007`, `=1+1` | `'007`, `'=1+1` | `"007"`, `"=1+1"` |
+//!
+//! A payload may contain the unquoted `NaN`, `nan` and `Infinity` that Python and MicroPython write. JSON
+//! with more than 32 levels counts as text.
 
 use serde_json::value::RawValue;
 use std::borrow::Cow;

@@ -1,4 +1,14 @@
 //! Decides whether a value that was sent as text becomes a number or a date, and whether it needs a warning.
+//!
+//! For a spreadsheet:
+//!
+//! | value | with `--excel` |
+//! |---|---|
+//! | the column `time` | `2027-01-31 08:00:00.120`, in the zone of `--time-zone` |
+//! | a field in ISO 8601, such as `"2027-01-31T08:00:00Z"` | the same form. A time without an offset is not shifted |
+//! | a number that was sent as text, such as `"34.9"`, `" 09.5"` or `+5` | the number |
+//! | a likely identifier, such as `"007"`, `"12E3"`, `"+4930123"`, or more than 15 digits | text; leading zeros cause a warning |
+//! | `"21.5 °C"`, `"01/02/2027"` | text, with a warning |
 
 use super::cell::{Cell, is_non_finite};
 use super::findings::Finding;

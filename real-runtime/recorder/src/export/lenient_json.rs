@@ -3,6 +3,17 @@
 //! Firmware often builds its payloads with `printf`, or prints a Python dictionary. This accepts numbers such as
 //! `09.0`, `+5` and `21,5`, single quotes, unquoted keys, trailing commas, and Python's constants. Any other
 //! unquoted value of an object becomes a string, so that one failed sensor does not hide the other fields.
+//!
+//! | payload | column `t` |
+//! |---|---|
+//! | `{"t":09.0}`, `{"t":+9.0}` | 9.0 |
+//! | `{"t":09}`, `{"t":9.}` | 9 |
+//! | `{'t': 9, 'ok': True, 'error': None}`, `{t:9}`, `{"t":9,}` | 9 |
+//! | `"{\"t\": 9}"`, which was encoded twice | 9 |
+//! | `{"t":21,5,"h":60}` | 21.5 |
+//! | `{"t":1,234}`, where the comma may group thousands | the text `1,234` |
+//! | `{"t":ovf,"h":60}`, `{"t":,"h":60}` | the text `ovf`, or an empty text |
+//! | `{"t":21.5,"h":6`, `{"t":1 "h":2}`, `{"t":1}{"t":2}` | missing, like all fields of this message |
 
 use super::cell::{self, Cell, DEPTH_MAX};
 

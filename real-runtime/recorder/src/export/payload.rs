@@ -2,6 +2,14 @@
 //!
 //! A binary reading can resemble damaged text: `31 00` is the C string `1`, but also the 16-bit integer 49. Each
 //! repair therefore needs evidence, from the payload itself or from the other payloads of its topic.
+//!
+//! The repairs are: a leading byte order mark; JSON with a key that ends with NUL bytes or contains Latin-1
+//! characters; and other text that ends with NUL bytes, if its topic carries C strings. A topic carries C
+//! strings if more of its exported payloads look like them than like binary data. Such a payload has at least
+//! two bytes of text and one NUL, or at least four bytes of text and several. To decide that, each pass reads
+//! the topic once more.
+//!
+//! A payload is binary if it is not UTF-8, or has a control character other than a tab or a line break.
 
 use super::cell::{Cell, is_control};
 use super::error::ExportError;

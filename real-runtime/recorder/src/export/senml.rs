@@ -1,6 +1,20 @@
 //! Resolves a SenML pack (RFC 8428) into a JSON object with a field for each measurement.
 //!
 //! The position of a record in its pack has no meaning, so columns by index could mix different quantities.
+//!
+//! The pack `[{"bn": "probe/", "n": "temp", "u": "Cel", "v": 23.1}]` has the first two of these columns:
+//!
+//! | column | content |
+//! |---|---|
+//! | `probe/temp` | The value: `v` plus the base value `bv`, or else `vs`, `vb` or `vd`. |
+//! | `probe/temp.unit` | The unit `u`, or else the base unit `bu`. |
+//! | `probe/temp.time` | The time `t` plus the base time `bt`, in seconds. It counts from 1970, or from the time of sending if it is below 2^28. |
+//! | `probe/temp.sum` | The sum `s` plus the base sum `bs`. |
+//! | `probe/temp.LABEL` | Any other label of the record. |
+//! | `probe/temp.1`, `probe/temp.1.time`, ... | The second record with the same name, and so on. A message is always one row. |
+//!
+//! A pack gets columns by index if it has a record without a name or a value, a version above 10, or a label
+//! that ends with `_`.
 
 use super::cell::{Cell, quote};
 use serde_json::value::RawValue;

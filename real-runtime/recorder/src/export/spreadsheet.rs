@@ -1,6 +1,11 @@
 //! Keeps a spreadsheet from evaluating or converting text.
 //!
 //! CSV has no types, and spreadsheets interpret quoted cells too. A leading apostrophe keeps a cell text.
+//!
+//! Text gets one if it begins with `=`, `+`, `-`, `@`, `#` or an apostrophe, or resembles a number, a date or
+//! a boolean, such as `5%`, `SEPT2` or `TRUE`. Month names are recognized only in English. A formula after a
+//! comma, semicolon, tab or line break within a cell also gets one, in case the file is opened with the wrong
+//! separator.
 
 use super::cell::{is_control, is_non_finite};
 use quorate_common::escape::plain;
