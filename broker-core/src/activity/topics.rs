@@ -121,6 +121,16 @@ impl Topics {
         }
     }
 
+    /// Empties each last value that `is_deleted`, given its topic and its time.
+    pub fn clear_values(&mut self, is_deleted: &dyn Fn(&str, u64) -> bool) {
+        for Entry { name, record, .. } in self.0.entries_mut() {
+            if is_deleted(name, record.last_ms) {
+                record.value.clear();
+                record.bytes = 0;
+            }
+        }
+    }
+
     /// The record of `topic`.
     pub fn get(&self, topic: &str) -> Option<&TopicRecord> {
         self.0.get(topic)

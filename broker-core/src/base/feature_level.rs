@@ -159,6 +159,9 @@ impl FeatureLevel {
 
     /// A recording subscription does not get a bridge's copy of the current retained message.
     pub(crate) const UNRECORDED_COPIES: FeatureLevel = FeatureLevel::SEVENTH;
+    /// A filter of the archive can shorten the retention of a wider one, and its retention outlasts its removal.
+    #[doc(hidden)]
+    pub const RETENTION_RULES: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::SEVENTH;

@@ -23,10 +23,14 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
 /// Quotes a path so that a POSIX shell passes it to `chaos` as one positional argument.
 pub fn shell_argument(path: &Path) -> String {
     let text = path.display().to_string();
-    let text = if text.starts_with('-') { format!("./{text}") } else { text };
+    shell_word(&if text.starts_with('-') { format!("./{text}") } else { text })
+}
+
+/// Quotes `text` so that a POSIX shell passes it on unchanged.
+pub fn shell_word(text: &str) -> String {
     let is_plain =
         text.chars().all(|character| character.is_alphanumeric() || "/._-+,:@".contains(character));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {

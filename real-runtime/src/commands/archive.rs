@@ -1,27 +1,27 @@
 //! `quorate archive`: shows and changes the readings that the cluster keeps.
 
-use super::admin::access::shared::{notes, print_change};
-use super::admin::api::{AdminOptions, Api, with_query};
+mod deletion;
+mod filters;
+mod other_places;
+
+use super::admin::access::shared::notes;
+use super::admin::api::AdminOptions;
 use super::admin::confirm::Confirmation;
 use super::admin::render::{print_result, table};
 use super::backup::archive_import;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::archive::{
-    ArchiveCopy, ArchiveFilter, ArchiveFilterName, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion,
-    NewArchiveFilter,
+    ArchiveCopy, ArchiveFilter, ArchiveGap, ArchivePolicy, ArchiveStatus, Deletion, DeletionName,
+    NewArchiveFilter, ReadingCount,
 };
-use quorate_common::admin_types::cluster::Cluster;
-use quorate_common::duration;
 use quorate_common::error::Failure;
+use quorate_common::escape::shell_word;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
-use quorate_node::util::clock;
+use quorate_common::{duration, retention};
 use quorate_recorder::archive::cause;
-use quorate_recorder::export::{
-    TimeRange, ambiguous_age_warning, describe_utc, parse_zone, resolve_local_day,
-};
+use quorate_recorder::export::describe_utc;
 use std::path::PathBuf;
-use std::time::SystemTime;
 
 const EXAMPLES: &str = "\
     Examples:\n  quorate archive add 'lab/#' --keep 365d    keep these readings for a year\n  \
@@ -29,6 +29,8 @@ const EXAMPLES: &str = "\
     quorate export 'lab/#' --since 1d          read the last day";
 /// The number of gaps in the text.
 const SHOWN_GAPS_MAX: usize = 10;
+/// The number of deletions in the text.
+const SHOWN_DELETIONS_MAX: usize = 20;
 
 /// Keep the readings of chosen topics in the cluster, and show the copies
 #[derive(Args)]
@@ -49,21 +51,27 @@ enum Action {
     Add {
         /// The topics, such as 'lab/#'
         filter: String,
-        /// Delete readings at this age, such as 90d or 2y [default: never]
+        /// Delete readings at this age, such as 90d or 2y, also inside a wider filter [default: never]
         #[arg(long, value_name = "TIME", value_parser = duration::parse_age)]
         keep: Option<u32>,
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// Stop archiving the topics of a filter; their readings stay
+    /// Stop archiving the topics of a filter; their readings keep their retention
     Remove {
         /// A filter that `quorate archive` lists
         filter: String,
     },
     /// Delete readings from every copy
-    Delete(DeleteOptions),
-    /// Forget all deletions, so that the deleted readings can be imported from a backup
-    Undelete,
+    Delete(deletion::Options),
+    /// Withdraw one deletion, so that its readings can be imported from a backup
+    Undelete {
+        /// The exact filter of a deletion that `quorate archive` lists
+        filter: String,
+        /// The ID of the deletion, if several have this filter
+        #[arg(long)]
+        id: Option<i64>,
+    },
     /// Add the readings of a recorder's database, or of a backup of the archive
     Import {
         /// The SQLite file, which is not changed
@@ -71,136 +79,45 @@ enum Action {
     },
 }
 
-#[derive(Args)]
-struct DeleteOptions {
-    /// The topics, such as 'lab/test/#'
-    filter: String,
-    /// Start at this time: an age such as 1d, yesterday, 2027-01-31 or 2027-01-31T08:00 [default: the first reading]
-    #[arg(long, value_name = "WHEN")]
-    since: Option<String>,
-    /// Stop before this time; a date means the start of that day [default: now]
-    #[arg(long, value_name = "WHEN")]
-    until: Option<String>,
-    /// The zone of --since and --until: local, a name such as Europe/Berlin, or +01:00 [default: UTC, but local for
-    /// today and yesterday]
-    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
-    time_zone: Option<String>,
-    #[command(flatten)]
-    confirmation: Confirmation,
-}
-
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(Options { admin, action }: &Options) -> Result<(), Failure> {
-    let mut api = admin.connect()?;
-    let (changed, summary) = match action.as_ref().unwrap_or(&Action::Status) {
-        Action::Status => return print_result(admin.format, &api.get("/archive")?, describe),
+    match action.as_ref().unwrap_or(&Action::Status) {
+        Action::Status => print_result(admin.format, &admin.connect()?.get("/archive")?, describe),
         Action::Add { filter, keep, confirmation } => {
-            confirm_retention(&mut api, filter, *keep, *confirmation)?;
-            let changed =
-                api.put("/archive/filter", &NewArchiveFilter { filter: filter.clone(), keep_s: *keep })?;
-            (changed, format!("archiving {filter}; its readings are kept {}", retention(*keep)))
+            filters::add(admin, &NewArchiveFilter { filter: filter.clone(), keep_s: *keep }, *confirmation)
         }
-        Action::Remove { filter } => {
-            let changed =
-                api.delete(&with_query("/archive/filter", &ArchiveFilterName { filter: filter.clone() }))?;
-            (
-                changed,
-                format!("removed the filter {filter}; its readings stay until `quorate archive delete`"),
-            )
-        }
-        Action::Delete(options) => {
-            let deletion = deletion(options)?;
-            let readings = describe_deletion(&deletion);
-            options.confirmation.ask(&format!("delete {readings} from every copy"))?;
-            (api.post("/archive/deletions", &deletion)?, format!("deleted {readings}"))
-        }
-        Action::Undelete => {
-            let summary =
-                "forgot all deletions; `quorate archive import` can bring the readings back from a backup";
-            (api.delete("/archive/deletions")?, summary.to_owned())
+        Action::Remove { filter } => filters::remove(admin, filter),
+        Action::Delete(options) => deletion::delete(admin, options),
+        Action::Undelete { filter, id } => {
+            deletion::undelete(admin, &DeletionName { filter: filter.clone(), id: *id })
         }
         Action::Import { file } => {
-            let report = archive_import::run(api, file)?;
-            return print_result(admin.format, &report, |it| {
-                format!("{}\n{}", it.describe(), notes(&it.warnings))
-            });
-        }
-    };
-    print_change(admin.format, &changed, &summary)
-}
-
-/// Asks before a retention deletes readings that the archive has now.
-fn confirm_retention(
-    api: &mut Api,
-    filter: &str,
-    keep: Option<u32>,
-    confirmation: Confirmation,
-) -> Result<(), Failure> {
-    let (Some(keep_s), ArchiveStatus { policy: Some(policy), copies }) = (keep, api.get("/archive")?) else {
-        return Ok(());
-    };
-    let is_unchanged =
-        |it: &ArchiveFilter| it.filter == filter && it.keep_s.is_some_and(|old_s| old_s <= keep_s);
-    // The node's clock decides, and may be ahead of this computer's.
-    let now_ms = api.get::<Cluster>("/cluster")?.time_ms.max(clock::wall().as_millis());
-    let cutoff_ms = now_ms as i64 - i64::from(keep_s) * 1_000;
-    let mut statuses = copies.iter().flat_map(|copy| &copy.status);
-    // The readings that a copy has just received have no hour yet.
-    let has_older = statuses.any(|it| it.readings > 0 && it.first_ms.or(policy.started_ms) < Some(cutoff_ms));
-    if !has_older || policy.filters.iter().any(is_unchanged) {
-        return Ok(());
-    }
-    confirmation.ask(&format!(
-        "delete any readings of {filter} that are older than {}, which is before {}",
-        describe_age(keep_s),
-        describe_utc(cutoff_ms)
-    ))
-}
-
-fn deletion(options: &DeleteOptions) -> Result<Deletion, Failure> {
-    let DeleteOptions { filter, since, until, time_zone, confirmation: _ } = options;
-    for (flag, text) in [("--since", since), ("--until", until)] {
-        if let Some(ambiguity) = text.as_ref().and_then(|text| ambiguous_age_warning(flag, text)) {
-            return Err(Failure::usage(ambiguity));
+            let report = archive_import::run(admin.connect()?, file)?;
+            print_result(admin.format, &report, |it| format!("{}\n{}", it.describe(), notes(&it.warnings)))
         }
     }
-    let (zone, now) = (time_zone.as_deref(), SystemTime::now());
-    let [since, until] = [since, until].map(|text| resolve_local_day(text.as_deref(), zone, now));
-    let range =
-        TimeRange::parse(since.as_deref(), until.as_deref(), &parse_zone(zone.unwrap_or("UTC"))?, now)?;
-    Ok(Deletion {
-        filter: filter.clone(),
-        since_ms: range.since_ms.max(0),
-        until_ms: range.until_ms,
-        requested_ms: 0,
-    })
 }
 
-fn describe_deletion(Deletion { filter, since_ms, until_ms, .. }: &Deletion) -> String {
-    let since = if *since_ms == 0 { String::new() } else { format!(" from {}", describe_utc(*since_ms)) };
-    let until = if *until_ms == i64::MAX { "now".to_owned() } else { describe_utc(*until_ms) };
-    format!("the readings of {filter}{since} until {until}")
-}
-
-/// Formats `365 d` without a further `0 h`.
-fn describe_age(seconds: u32) -> String {
-    let text = duration::format(seconds.into());
-    text.split(" 0 ").next().unwrap_or_default().to_owned()
-}
-
-pub(super) fn retention(keep_s: Option<u32>) -> String {
-    keep_s.map_or_else(|| "for ever".to_owned(), |seconds| format!("for {}", describe_age(seconds)))
+/// Formats a count, such as `30 readings of 2 topics`.
+fn describe_count(ReadingCount { readings, topics, is_lower_bound }: ReadingCount) -> String {
+    match (readings, is_lower_bound) {
+        (0, true) => "an unknown number of readings".to_owned(),
+        _ => {
+            let bound = if is_lower_bound { "at least " } else { "" };
+            format!("{bound}{} of {}", counted(readings, "reading"), counted(topics, "topic"))
+        }
+    }
 }
 
 fn describe(ArchiveStatus { policy, copies }: &ArchiveStatus) -> String {
-    let Some(ArchivePolicy { filters, deletions, .. }) = policy else {
+    let Some(policy @ ArchivePolicy { filters, deletions, .. }) = policy else {
         return "the cluster has no archive; start one with `quorate archive add 'lab/#' --keep 365d`"
             .to_owned();
     };
     let filter_row = |it: &ArchiveFilter| {
         [
             it.filter.clone(),
-            retention(it.keep_s),
+            retention::describe(it.keep_s),
             it.since_ms.map_or_else(|| "starting".to_owned(), describe_utc),
         ]
     };
@@ -219,10 +136,45 @@ fn describe(ArchiveStatus { policy, copies }: &ArchiveStatus) -> String {
         let title = if shown.len() < gaps.len() { "latest gaps from" } else { "gap from" };
         parts.push(table([title, "to", "cause"], shown.iter().map(gap_row)));
     }
-    if !deletions.is_empty() {
-        parts.push(format!("{}; --json lists the details\n", counted(deletions.len() as u64, "deletion")));
+    let removed = policy.removed_retentions.iter().filter(|rule| !rule.has_ended(policy.retention_ms));
+    let removed = Vec::from_iter(removed.map(|rule| {
+        [
+            rule.filter.clone(),
+            retention::describe(rule.keep_s),
+            rule.removed_ms.map(describe_utc).unwrap_or_default(),
+        ]
+    }));
+    if !removed.is_empty() {
+        parts.push(table(["removed filter", "kept", "removed"], removed));
     }
+    if !deletions.is_empty() {
+        let shown = &deletions[deletions.len().saturating_sub(SHOWN_DELETIONS_MAX)..];
+        let mut text = table(["deletion", "from", "until", "id"], shown.iter().map(deletion_row));
+        if shown.len() < deletions.len() {
+            text += &format!("the latest {} of {}; --json lists all\n", shown.len(), deletions.len());
+        }
+        parts.push(text);
+    }
+    parts.push(notes(&Vec::from_iter(filters.iter().filter_map(|it| ignored_retention(it, policy)))));
     parts.join("\n")
+}
+
+/// A note if `filter` has a retention from before feature level 7, which a wider filter overrides.
+fn ignored_retention(filter: &ArchiveFilter, policy: &ArchivePolicy) -> Option<String> {
+    let keep_s = filter.keep_s.filter(|_| !filter.overrides_wider)?;
+    let wide = policy.retentions().find(|wide| filter.retention().is_shorter_inside(wide))?;
+    Some(format!(
+        "{} keeps the readings of {} longer; to delete them, run `quorate archive add {} --keep {}`",
+        wide.filter,
+        filter.filter,
+        shell_word(&filter.filter),
+        duration::format_exact(i128::from(keep_s) * duration::SECOND)
+    ))
+}
+
+fn deletion_row(Deletion { filter, since_ms, until_ms, requested_ms }: &Deletion) -> [String; 4] {
+    let from = if *since_ms == 0 { "the beginning".to_owned() } else { describe_utc(*since_ms) };
+    [filter.clone(), from, describe_utc(*until_ms), requested_ms.to_string()]
 }
 
 fn copy_row(ArchiveCopy { node, status }: &ArchiveCopy) -> [String; 6] {

@@ -5,6 +5,7 @@ mod access;
 mod backups;
 #[cfg(full_campaign)]
 mod copies;
+mod deletions;
 #[cfg(full_campaign)]
 mod downloads;
 #[cfg(full_campaign)]

@@ -40,6 +40,7 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     admin(1, "archive add lab/#");
 
     // The deletion reaches ten days into the future, and the first retention is set by the same clock.
+    Client::when_available(addresses[1][0], &v5("sensor")).publish("lab/a", "0");
     shift(&clock, 10 * DAY_MS);
     admin(0, "archive delete lab/# --yes");
     publish_and_check(addresses[1][0]);

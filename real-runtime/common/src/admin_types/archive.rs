@@ -21,6 +21,9 @@ pub struct ArchivePolicy {
     pub filters: Vec<ArchiveFilter>,
     /// The latest filters that were removed.
     pub removed_filters: Vec<String>,
+    /// The retentions of removed filters, which still apply to their readings.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub removed_retentions: Vec<RetentionRule>,
     /// The deletions, which each copy carries out once.
     pub deletions: Vec<Deletion>,
     /// When the first filter took effect.
@@ -36,10 +39,85 @@ pub struct ArchiveFilter {
     pub filter: String,
     /// The age in seconds at which readings are deleted. Null keeps them for ever.
     pub keep_s: Option<u32>,
+    /// Whether `keep_s` also applies inside a wider filter with a longer retention. False for a retention that was
+    /// set before feature level 7.
+    #[serde(default)]
+    pub overrides_wider: bool,
     /// When the filter was requested.
     pub added_ms: i64,
     /// When the reachable holders had subscribed. Null until then.
     pub since_ms: Option<i64>,
+}
+
+/// The retention of a current or a removed filter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RetentionRule {
+    /// The topic filter.
+    pub filter: String,
+    /// The age in seconds at which readings are deleted. Null keeps them for ever.
+    pub keep_s: Option<u32>,
+    /// Whether `keep_s` also applies inside a wider filter with a longer retention.
+    pub overrides_wider: bool,
+    /// When the filter was removed. The rule applies to the readings from before that.
+    pub removed_ms: Option<i64>,
+}
+
+/// Chooses between a change and its preview.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DryRun {
+    /// Only counts the readings that the request would delete.
+    pub dry_run: bool,
+}
+
+/// The readings that a change deletes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReadingCount {
+    /// Their number.
+    pub readings: u64,
+    /// The number of their topics.
+    pub topics: u64,
+    /// Whether there may be more, because no copy is complete, or because counting would take too long.
+    pub is_lower_bound: bool,
+}
+
+impl ReadingCount {
+    /// Whether the change certainly deletes no reading.
+    pub fn is_zero(&self) -> bool {
+        self.readings == 0 && !self.is_lower_bound
+    }
+}
+
+/// The result of adding a filter, or of changing its retention.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct FilterAdded {
+    /// The readings that have expired because of the change.
+    pub deleted: ReadingCount,
+    /// The time from which their ages were measured.
+    pub retention_ms: i64,
+    /// The filters whose retention the filter meets, and other consequences.
+    pub warnings: Vec<String>,
+}
+
+/// The result of a deletion.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ReadingsDeleted {
+    /// The readings.
+    pub deleted: ReadingCount,
+    /// The time of the request, which identifies the deletion.
+    pub requested_ms: i64,
+    /// The copies that have not carried out the deletion yet.
+    pub warnings: Vec<String>,
+}
+
+/// Names one deletion.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DeletionName {
+    /// Its exact topic filter.
+    pub filter: String,
+    /// Its `requested_ms`. It is needed if several deletions have this filter.
+    pub id: Option<i64>,
 }
 
 /// The request to add a filter, or to change its retention.

@@ -23,7 +23,7 @@ pub fn entry(policy: &ArchivePolicy) -> Entry {
 }
 
 /// The entry that restores a backup's policy. A target that has an archive keeps its data set, and gains the
-/// backup's filters and deletions.
+/// backup's filters, retentions and deletions.
 pub(super) fn restored(settings: &Settings, backup: &Bytes) -> Option<Entry> {
     let backup: ArchivePolicy = decode(KEY, backup)?;
     let Some(mut policy) = policy(settings).filter(|own| own.id != backup.id) else {
@@ -32,8 +32,16 @@ pub(super) fn restored(settings: &Settings, backup: &Bytes) -> Option<Entry> {
     for filter in backup.filters {
         policy.removed_filters.retain(|removed| *removed != filter.filter);
         match policy.filters.iter_mut().find(|own| own.filter == filter.filter) {
-            Some(own) => own.keep_s = filter.keep_s,
+            Some(own) => {
+                own.keep_s = filter.keep_s;
+                own.overrides_wider = filter.overrides_wider;
+            }
             None => policy.filters.push(filter),
+        }
+    }
+    for rule in backup.removed_retentions {
+        if !policy.removed_retentions.contains(&rule) {
+            policy.removed_retentions.push(rule);
         }
     }
     for deletion in backup.deletions {

@@ -1,7 +1,8 @@
 //! The readings that a policy deletes, by retention or on request.
 
 use broker_core::{TopicFilter, TopicName};
-use quorate_common::admin_types::archive::{ArchivePolicy, Deletion};
+use quorate_common::admin_types::archive::{ArchivePolicy, Deletion, RetentionRule};
+use quorate_common::retention;
 use std::ops::Range;
 
 /// The start of 2001. An earlier time comes from a clock that was never set, and says nothing about the age.
@@ -9,39 +10,67 @@ pub const PLAUSIBLE_FROM_MS: i64 = 978_307_200_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Exclusions {
-    /// Each filter with the time before which it keeps nothing.
-    cutoffs: Vec<(TopicFilter, i64)>,
+    retention: Retention,
+    /// A second retention, whose readings do not expire either.
+    spared: Option<Retention>,
     deletions: Vec<(TopicFilter, Range<i64>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Retention {
+    rules: Vec<(TopicFilter, RetentionRule)>,
+    now_ms: i64,
 }
 
 impl Exclusions {
     /// The retention of `policy`, and its deletions except those whose hashes are `finished`.
     pub(super) fn new(policy: &ArchivePolicy, finished: &[u64]) -> Self {
-        let parse = |text: &str| TopicFilter::parse(&text.into()).ok();
-        let cutoff = |keep_s: u32| policy.retention_ms.saturating_sub(i64::from(keep_s) * 1_000);
-        let cutoffs =
-            policy.filters.iter().filter_map(|it| Some((parse(&it.filter)?, it.keep_s.map_or(0, cutoff))));
         let deletions = policy
             .deletions
             .iter()
             .filter(|it| !finished.contains(&hash(it)))
             .filter_map(|it| Some((parse(&it.filter)?, it.since_ms..it.until_ms)));
-        Exclusions { cutoffs: cutoffs.collect(), deletions: deletions.collect() }
+        Exclusions { retention: Retention::new(policy), spared: None, deletions: deletions.collect() }
+    }
+
+    /// Lets a reading expire only if it has also expired under `policy`.
+    pub(super) fn spare(&mut self, policy: &ArchivePolicy) {
+        self.spared = Some(Retention::new(policy));
     }
 
     pub(super) fn has_deletions(&self) -> bool {
         !self.deletions.is_empty()
     }
 
-    /// The deleted arrival times of `topic`. Of several filters, the one with the longest retention decides.
+    /// The deleted and the expired arrival times of `topic`.
     pub(super) fn of(&self, topic: &str) -> Vec<Range<i64>> {
         let Ok(topic) = TopicName::parse(topic.into()) else { return Vec::new() };
-        let cutoffs = self.cutoffs.iter().filter(|(filter, _)| filter.matches(&topic));
-        let expired =
-            cutoffs.map(|(_, cutoff_ms)| *cutoff_ms).min().map(|cutoff_ms| PLAUSIBLE_FROM_MS..cutoff_ms);
+        let mut expired = self.retention.expired(&topic);
+        if let Some(others) = self.spared.as_ref().map(|spared| spared.expired(&topic)) {
+            let common =
+                |one: &Range<i64>, other: &Range<i64>| one.start.max(other.start)..one.end.min(other.end);
+            expired = expired.iter().flat_map(|one| others.iter().map(|other| common(one, other))).collect();
+        }
         let deleted = self.deletions.iter().filter(|(filter, _)| filter.matches(&topic));
         deleted.map(|(_, range)| range.clone()).chain(expired).filter(|range| !range.is_empty()).collect()
     }
+}
+
+impl Retention {
+    fn new(policy: &ArchivePolicy) -> Self {
+        let rules = policy.retentions().filter_map(|rule| Some((parse(&rule.filter)?, rule)));
+        Retention { rules: rules.collect(), now_ms: policy.retention_ms }
+    }
+
+    fn expired(&self, topic: &TopicName) -> Vec<Range<i64>> {
+        let matching = self.rules.iter().filter(|(filter, _)| filter.matches(topic));
+        let expired = retention::expired(&Vec::from_iter(matching.map(|(_, rule)| rule)), self.now_ms);
+        expired.into_iter().map(|range| range.start.max(PLAUSIBLE_FROM_MS)..range.end).collect()
+    }
+}
+
+fn parse(filter: &str) -> Option<TopicFilter> {
+    TopicFilter::parse(&filter.into()).ok()
 }
 
 /// Identifies a deletion. Files store the result, so it must not change.

@@ -3,6 +3,7 @@
 //! A [`Store`] writes the file, and any number of [`View`]s read it. Both block, and know nothing of the cluster.
 //! The same format serves as a node's copy, as its backup, and as a download.
 
+mod count;
 mod download;
 mod error;
 mod exclusions;

@@ -3,6 +3,7 @@
 use super::error::ArchiveError;
 use super::inventory::{Digest, HOUR_MS};
 use super::store::Store;
+use quorate_common::admin_types::archive::ArchivePolicy;
 use rusqlite::OptionalExtension as _;
 use std::ops::Range;
 
@@ -10,6 +11,11 @@ use std::ops::Range;
 const STEP_WORK: usize = 8_192;
 
 impl Store {
+    /// Makes the purge of the current policy spare the rows that the retention of `other` keeps.
+    pub fn spare(&mut self, other: &ArchivePolicy) {
+        self.exclusions.spare(other);
+    }
+
     /// Deletes some excluded rows, and returns whether more may remain.
     ///
     /// # Errors

@@ -195,6 +195,32 @@ fn deleted_and_expired_rows_free_their_space_and_do_not_return() {
 }
 
 #[test]
+fn a_shorter_retention_is_counted_exactly_and_spares_the_rows_that_a_second_policy_keeps() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("copy");
+    let (all, mut store, before) = (rows(15_000, 1), attach(&path, 1, START_MS), policy());
+    store.insert(&all, false).unwrap();
+    let mut after = ArchivePolicy { retention_ms: all[14_999].arrived_ms + 2_000, ..policy() };
+    let inner = ArchiveFilter { keep_s: Some(1), overrides_wider: true, ..ArchiveFilter::default() };
+    after.filters.push(ArchiveFilter { filter: "lab/2".to_owned(), ..inner });
+    let count = |policies, is_late: bool| {
+        let count = View::open(&path).unwrap().count_excluded(policies, &|| is_late).unwrap();
+        (count.readings, count.topics, count.is_lower_bound)
+    };
+    assert_eq!(count([&before, &after], false), (5_000, 1, false));
+    assert_eq!(count([&before, &after], true), (4_096, 1, true));
+    assert_eq!(count([&after, &after], false), (0, 0, false));
+
+    store.set_policy(&after).unwrap();
+    store.spare(&before);
+    while store.purge_step().unwrap() {}
+    assert_eq!(read(&path).len(), 15_000);
+    store.set_policy(&ArchivePolicy { retention_ms: after.retention_ms + 1, ..after }).unwrap();
+    while store.purge_step().unwrap() {}
+    assert_eq!(read(&path).len(), 10_000);
+}
+
+#[test]
 fn damage_to_any_page_costs_no_row_without_a_gap() {
     let dir = tempfile::tempdir().unwrap();
     let (original, all) = (dir.path().join("original.db"), rows(600, 60));

@@ -153,9 +153,7 @@ pub(super) fn prune(
 ) -> Result<Option<String>, Failure> {
     let mut policy = oldest;
     policy.deletions.retain(|deletion| current.deletions.contains(deletion));
-    // Of several filters for a topic, the longest retention applies.
-    policy.filters.extend(current.filters.iter().cloned());
-    if !policy.deletions.is_empty() || policy.filters.iter().any(|filter| filter.keep_s.is_some()) {
+    if !policy.deletions.is_empty() || policy.retentions().any(|rule| rule.keep_s.is_some()) {
         write_stderr(&format!(
             "deleting from {} any readings that were deleted or had expired before the oldest backup\n",
             path.display()
@@ -165,6 +163,7 @@ pub(super) fn prune(
         let mut store = Store::open(path, Durability::Backup)?;
         let before = store.summary(0).readings;
         store.set_policy(&policy)?;
+        store.spare(current);
         while store.purge_step()? {}
         store.finish_deletions(&policy)?;
         Ok(before - store.summary(0).readings)

@@ -6,7 +6,7 @@
 use super::host::RemoteHost;
 use super::lab::{Lab, Target};
 use super::program::Programs;
-use super::{Access, Binaries, checks, describe_retention, wait_until};
+use super::{Access, Binaries, checks, wait_until};
 use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, table};
 use crate::commands::output::print_line;
@@ -15,14 +15,13 @@ use broker_core::TopicFilter;
 use broker_core::internal::archive::can_record;
 use clap::Args;
 use quorate_common::address::Host;
-use quorate_common::admin_types::archive::ArchiveStatus;
-use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_common::admin_types::archive::{ArchiveStatus, ReadingsDeleted};
 use quorate_common::config::replica_count;
 use quorate_common::duration;
 use quorate_common::error::Failure;
 use quorate_common::noun::counted;
 use quorate_common::quantity::format_bytes;
-use quorate_common::text_file;
+use quorate_common::{retention, text_file};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -236,7 +235,7 @@ fn plan(options: &Options, lab: &Lab, founders: &[Founder]) -> String {
     let settings = fields([
         ("nodes", tolerance),
         ("security", format!("TLS and passwords, with the CA in {}", lab.folder.join("certs").display())),
-        ("archive", format!("{topics}, kept {}", describe_retention(options.keep))),
+        ("archive", format!("{topics}, kept {}", retention::describe(options.keep))),
         (
             "",
             format!(
@@ -297,9 +296,10 @@ fn start_archive(options: &Options, hosts: &mut [RemoteHost]) -> Result<(), Fail
         Ok(rows.and_then(|rows| if rows.is_empty() { Err("it has not arrived".to_owned()) } else { Ok(()) }))
     })?;
     // The reading must not stay in the data set, and neither must the record of its deletion.
-    let deleted: SettingsChanged = hosts[0].admin(&["archive", "delete", &topic, "--yes"])?.map_err(lost)?;
-    if deleted.warnings.is_empty() && policy.deletions.iter().all(|deletion| deletion.filter == topic) {
-        hosts[0].admin::<Value>(&["archive", "undelete"])?.map_err(lost)?;
+    let deleted: ReadingsDeleted = hosts[0].admin(&["archive", "delete", &topic, "--yes"])?.map_err(lost)?;
+    if deleted.warnings.is_empty() {
+        let id = format!("--id={}", deleted.requested_ms);
+        hosts[0].admin::<Value>(&["archive", "undelete", &topic, &id])?.map_err(lost)?;
     }
     Ok(())
 }

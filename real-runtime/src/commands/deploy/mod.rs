@@ -16,7 +16,6 @@ pub(super) mod rolling;
 mod session;
 
 use super::admin::confirm::Confirmation;
-use super::archive::retention as describe_retention;
 use super::output::print_line;
 use clap::Args;
 use lab::{Lab, Target};

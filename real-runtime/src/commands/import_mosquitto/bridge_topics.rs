@@ -5,12 +5,12 @@
 //! the lines with prefixes come first, and an overlap with a higher QoS gets a rule of its own.
 
 use super::directive::{Directive, Section};
-use super::filters::intersect;
 use broker_core::TopicFilter;
 use broker_core::codec::QoS;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::internal::bridge::RULES_MAX;
 use quorate_common::error::Failure;
+use quorate_common::filter_sets::intersect;
 use std::collections::{BTreeMap, BTreeSet};
 use toml_edit::{Array, InlineTable, Table, Value, value};
 

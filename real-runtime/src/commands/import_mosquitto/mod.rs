@@ -14,7 +14,6 @@ mod conf;
 mod directive;
 mod dynamic_security;
 mod files;
-pub(super) mod filters;
 mod limits;
 mod listeners;
 mod locator;

@@ -4,12 +4,12 @@
 use super::login::is_generated;
 use super::report::warn;
 use crate::commands::admin::api::{Api, with_query};
-use crate::commands::import_mosquitto::filters::{covers, intersect};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::TopicNode;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::admin_types::v1::sessions::{SessionDetails, SessionSummary};
 use quorate_common::error::Failure;
+use quorate_common::filter_sets::{covers, intersect};
 use quorate_common::noun::counted;
 use serde::de::IgnoredAny;
 use std::collections::BTreeSet;

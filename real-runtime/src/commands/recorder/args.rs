@@ -1,11 +1,11 @@
 //! The command line of `quorate recorder`.
 
-use crate::commands::import_mosquitto::filters::covers;
 use crate::commands::node_selector::ConnectionOptions;
 use broker_core::TopicFilter;
 use clap::Args;
 use quorate_common::duration;
 use quorate_common::error::Failure;
+use quorate_common::filter_sets::covers;
 use quorate_recorder::BrokerUrl;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

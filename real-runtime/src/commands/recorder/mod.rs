@@ -11,10 +11,10 @@ pub(super) mod setup;
 pub(super) use args::Options;
 
 use crate::commands::admin::api::Api;
-use crate::commands::import_mosquitto::filters::covers;
 use crate::commands::{output, runtime};
 use login::LoginFile;
 use quorate_common::error::Failure;
+use quorate_common::filter_sets::covers;
 use quorate_common::noun::counted;
 use quorate_common::output::write_stderr;
 use quorate_node::storage::file_disk::sync_ancestors;

@@ -2,12 +2,12 @@
 
 use super::report::{report, warn};
 use crate::commands::admin::api::{Api, with_query};
-use crate::commands::import_mosquitto::filters::intersect;
 use quorate_common::admin_types::v1::access::{
     AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction,
 };
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
+use quorate_common::filter_sets::intersect;
 use std::collections::BTreeSet;
 
 /// The recorder, as the access rules see it.

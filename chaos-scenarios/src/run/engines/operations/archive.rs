@@ -147,10 +147,10 @@ impl Workload {
         let body = json!({ "filter": TOPICS[DELETED], "since_ms": 0, "until_ms": EPOCH_MS + 2 * SETTLE_MS });
         loop {
             let node = world.any_node();
-            // A deletion ends at the node's own time.
+            // A deletion ends at the node's own time. The status 404 claims that an earlier attempt has succeeded.
             let is_on_time = || world.topology.borrow().hosts[node].clock_offset_ms >= 0;
             if is_on_time()
-                && matches!(api(node, "POST", "/archive/deletions", &body).await, Some((200, _)))
+                && matches!(api(node, "POST", "/archive/deletions", &body).await, Some((200 | 404, _)))
                 && is_on_time()
             {
                 world.note(&format!("the readings of {} are deleted", TOPICS[DELETED]));

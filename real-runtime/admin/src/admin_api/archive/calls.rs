@@ -7,18 +7,23 @@ use super::routing::Prepare;
 use crate::admin_api::state::Server;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_common::admin_types::archive::{ArchiveGap, CopyStatus, Imported};
+use quorate_common::admin_types::archive::{
+    ArchiveGap, ArchivePolicy, CopyStatus, Deletion, Imported, ReadingCount,
+};
+use quorate_common::filter_sets::covers;
 use quorate_node::node::member_calls::MemberCall;
 use quorate_recorder::archive::{ArchiveError, Digest, Inventory, RowPage, RowRange, Store};
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(10);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long [`AwaitPurge`] waits.
 pub(in crate::admin_api) const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long [`CountExcluded`] counts.
+pub(in crate::admin_api) const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest page whose Base64 fits into a frame.
 const PAGE_BYTES_MAX: usize = 200 << 20;
 
@@ -48,6 +53,8 @@ member_calls! {
     FetchTime "archive_time" -> i64,
     PassBarrier "archive_barrier" -> bool,
     AwaitPurge "archive_await_purge" -> bool,
+    CountExcluded "archive_count" -> ReadingCount,
+    ClearLastValues "archive_clear_last_values" -> (),
     Prepare "archive_prepare" -> Option<super::routing::Readiness>,
     StartQuery "archive_start_query" -> Result<(), super::queries::QueryFailure>,
     ReadQuery "archive_read_query" -> super::queries::EncodedChunk,
@@ -212,5 +219,37 @@ pub(in crate::admin_api) struct AwaitPurge;
 impl AwaitPurge {
     async fn run(self, server: &Server) -> Result<bool, String> {
         await_deletions(server, PURGE_TIMEOUT, |summary| summary.has_open_deletions).await
+    }
+}
+
+/// Counts the readings that the policy `after` excludes, and `before` keeps.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct CountExcluded {
+    pub(in crate::admin_api) before: ArchivePolicy,
+    pub(in crate::admin_api) after: ArchivePolicy,
+}
+
+impl CountExcluded {
+    async fn run(self, server: &Server) -> Result<ReadingCount, String> {
+        // The count runs on a thread of its own, outside the runtime's clock.
+        let began = Instant::now();
+        let is_late = move || began.elapsed() >= COUNT_TIMEOUT;
+        server.read_archive(move |view| view.count_excluded([&self.before, &self.after], &is_late)).await
+    }
+}
+
+/// Empties the member's last values of topics, if they are among the deleted readings.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct ClearLastValues(pub(in crate::admin_api) Deletion);
+
+impl ClearLastValues {
+    async fn run(self, server: &Server) -> Result<(), String> {
+        let Deletion { filter, since_ms, until_ms, .. } = self.0;
+        if let Some(activity) = server.cluster.node().borrow_mut().activity() {
+            activity.topics.clear_values(&|topic, time_ms| {
+                (since_ms..until_ms).contains(&(time_ms as i64)) && covers(&filter, topic)
+            });
+        }
+        Ok(())
     }
 }

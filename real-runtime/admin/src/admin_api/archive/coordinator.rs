@@ -98,7 +98,7 @@ async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), Ad
     }
     confirm_filters(server).await?;
 
-    let Some(keep_s) = policy.filters.iter().filter_map(|filter| filter.keep_s).min() else {
+    let Some(keep_s) = policy.expiring_retentions().filter_map(|rule| rule.keep_s).min() else {
         *advanced_at = Instant::now();
         return Ok(());
     };
@@ -120,11 +120,16 @@ async fn coordinate(server: &Server, advanced_at: &mut Instant) -> Result<(), Ad
     Ok(())
 }
 
-/// The earliest time of the members that respond, except for clocks that were never set.
-pub(in crate::admin_api) async fn slowest_clock_ms(server: &Server) -> i64 {
+/// The times of the members that respond, except for clocks that were never set.
+pub(in crate::admin_api) async fn clocks_ms(server: &Server) -> impl Iterator<Item = i64> + use<> {
     let times = server.cluster.read_all(&FetchTime).await.responses.into_iter().map(|(_, time_ms)| time_ms);
+    times.filter(|time_ms| *time_ms >= PLAUSIBLE_FROM_MS)
+}
+
+/// The earliest of [`clocks_ms`].
+pub(in crate::admin_api) async fn slowest_clock_ms(server: &Server) -> i64 {
     let known_ms = || server.archive_policy().map_or(0, |policy| policy.retention_ms);
-    times.filter(|time_ms| *time_ms >= PLAUSIBLE_FROM_MS).min().unwrap_or_else(known_ms)
+    clocks_ms(server).await.min().unwrap_or_else(known_ms)
 }
 
 /// A policy without filters, for a new data set.

@@ -44,10 +44,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::PUT, "/qos0-upgrades", "Deliver the QoS 0 messages of some topics with QoS 1", handlers::access::qos0_upgrades::add),
         Route::new(Method::DELETE, "/qos0-upgrades", "Stop upgrading the QoS 0 messages of some topics", handlers::access::qos0_upgrades::remove),
         Route::new(Method::GET, "/archive", "Get the archive's filters and copies", handlers::archive::policy::status),
-        Route::new(Method::PUT, "/archive/filter", "Archive some topics, or change their retention", handlers::archive::policy::add),
-        Route::new(Method::DELETE, "/archive/filter", "Stop archiving some topics, and keep their readings", handlers::archive::policy::remove),
-        Route::new(Method::POST, "/archive/deletions", "Delete readings from every copy", handlers::archive::policy::delete),
-        Route::new(Method::DELETE, "/archive/deletions", "Allow deleted readings to be imported again", handlers::archive::policy::withdraw_deletions),
+        Route::new(Method::PUT, "/archive/filter", "Archive some topics, or change their retention", handlers::archive::filters::add),
+        Route::new(Method::DELETE, "/archive/filter", "Stop archiving some topics, and keep their readings", handlers::archive::filters::remove),
+        Route::new(Method::POST, "/archive/deletions", "Delete readings from every copy", handlers::archive::deletions::delete),
+        Route::new(Method::DELETE, "/archive/deletions", "Allow the readings of one deletion to be imported again", handlers::archive::deletions::withdraw),
         Route::new(Method::GET, "/archive/readings", "Stream archived readings as CSV or JSON", handlers::archive::readings::export)
             .for_readers(),
         Route::new(Method::GET, "/archive/database", "Get archived readings as an SQLite file", handlers::archive::readings::database)

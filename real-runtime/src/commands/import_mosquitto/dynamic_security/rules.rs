@@ -6,8 +6,8 @@
 
 use super::file::Defaults;
 use super::roles::{Entry, Lists};
-use crate::commands::import_mosquitto::filters::{covers, intersect_with};
 use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
+use quorate_common::filter_sets::{covers, intersect_with};
 use std::collections::BTreeSet;
 
 /// The filters that replace a default access of "allow". They omit the `$` topics other than `$SYS`, because

@@ -1,5 +1,7 @@
 //! The routes of the archive.
 
+pub(in crate::admin_api::v1) mod deletions;
+pub(in crate::admin_api::v1) mod filters;
 pub(in crate::admin_api::v1) mod policy;
 pub(in crate::admin_api::v1) mod readings;
 pub(in crate::admin_api::v1) mod transfer;

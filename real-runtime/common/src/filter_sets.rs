@@ -1,12 +1,12 @@
 //! Set operations on valid topic filters.
 
 /// The filter of the topics that match both filters, if there are any.
-pub(in crate::commands) fn intersect(one: &str, other: &str) -> Option<String> {
+pub fn intersect(one: &str, other: &str) -> Option<String> {
     intersect_with(one, other, &mut |_, _| None)
 }
 
 /// Like [`intersect`]. `unify` gives the common value of two different levels without wildcards.
-pub(super) fn intersect_with<'a>(
+pub fn intersect_with<'a>(
     one: &'a str,
     other: &'a str,
     unify: &mut dyn FnMut(&'a str, &'a str) -> Option<&'a str>,
@@ -35,7 +35,7 @@ pub(super) fn intersect_with<'a>(
 }
 
 /// Whether every topic that matches `narrow` also matches `wide`.
-pub(in crate::commands) fn covers(wide: &str, narrow: &str) -> bool {
+pub fn covers(wide: &str, narrow: &str) -> bool {
     intersect(wide, narrow).is_some_and(|common| common == narrow)
 }
 

@@ -1,0 +1,46 @@
+//! Counts the rows that a change of the policy would delete.
+
+use super::error::ArchiveError;
+use super::exclusions::Exclusions;
+use super::view::View;
+use quorate_common::admin_types::archive::{ArchivePolicy, ReadingCount};
+
+/// The number of rows between two checks of the time limit.
+const CHECK_ROWS: u64 = 4_096;
+
+impl View {
+    /// Counts the rows that `after` excludes and `before` keeps. Returns a lower bound once the count `is_late`.
+    ///
+    /// # Errors
+    /// If the file is unreadable.
+    pub fn count_excluded(
+        &self,
+        [before, after]: [&ArchivePolicy; 2],
+        is_late: &dyn Fn() -> bool,
+    ) -> Result<ReadingCount, ArchiveError> {
+        let (before, after) = (Exclusions::new(before, &[]), Exclusions::new(after, &[]));
+        let mut count = ReadingCount::default();
+        let mut topics = self.connection.prepare("SELECT id, name FROM topics")?;
+        let mut times = self.connection.prepare(
+            "SELECT arrived_ms FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?",
+        )?;
+        for topic in topics.query_map([], |row| row.try_into())? {
+            let (id, name): (i64, String) = topic?;
+            let (excluded_before, earlier_readings) = (before.of(&name), count.readings);
+            for range in after.of(&name) {
+                for arrived_ms in times.query_map([id, range.start, range.end], |row| row.get::<_, i64>(0))? {
+                    let arrived_ms = arrived_ms?;
+                    if excluded_before.iter().any(|range| range.contains(&arrived_ms)) {
+                        continue;
+                    }
+                    count.topics += u64::from(count.readings == earlier_readings);
+                    count.readings += 1;
+                    if count.readings.is_multiple_of(CHECK_ROWS) && is_late() {
+                        return Ok(ReadingCount { is_lower_bound: true, ..count });
+                    }
+                }
+            }
+        }
+        Ok(count)
+    }
+}

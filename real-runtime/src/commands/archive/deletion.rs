@@ -1,0 +1,111 @@
+//! `quorate archive delete` and `undelete`.
+
+use super::describe_count;
+use super::other_places::{self, Place};
+use crate::commands::admin::access::shared::{notes, print_change};
+use crate::commands::admin::api::{AdminOptions, Api, with_query};
+use crate::commands::admin::confirm::{Confirmation, nothing_matches};
+use crate::commands::admin::render::print_result;
+use clap::Args;
+use quorate_common::admin_types::archive::{Deletion, DeletionName, ReadingsDeleted};
+use quorate_common::error::Failure;
+use quorate_common::escape::shell_word;
+use quorate_common::output::write_stderr;
+use quorate_recorder::export::{
+    TimeRange, ambiguous_age_warning, describe_utc, parse_zone, resolve_local_day,
+};
+use serde::Serialize;
+use std::time::SystemTime;
+
+const PATH: &str = "/archive/deletions";
+const PREVIEW: &str = "/archive/deletions?dry_run=true";
+
+#[derive(Args)]
+pub(super) struct Options {
+    /// The topics, such as 'lab/test/#'
+    filter: String,
+    /// Start at this time: an age such as 1d, yesterday, 2027-01-31 or 2027-01-31T08:00 [default: the first reading]
+    #[arg(long, value_name = "WHEN")]
+    since: Option<String>,
+    /// Stop before this time; a date means the start of that day [default: now]
+    #[arg(long, value_name = "WHEN")]
+    until: Option<String>,
+    /// The zone of --since and --until: local, a name such as Europe/Berlin, or +01:00 [default: UTC, but local for
+    /// today and yesterday]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+    time_zone: Option<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+#[derive(Serialize)]
+struct Report {
+    #[serde(flatten)]
+    result: ReadingsDeleted,
+    other_places: Vec<Place>,
+}
+
+pub(super) fn delete(admin: &AdminOptions, options: &Options) -> Result<(), Failure> {
+    let (deletion, mut api) = (deletion(options)?, admin.connect()?);
+    let preview: ReadingsDeleted = api.post(PREVIEW, &deletion)?;
+    if preview.deleted.is_zero() {
+        write_stderr(&other_places::describe(&other_places::in_cluster(&mut api, &deletion)));
+        return Err(no_reading(&mut api, &deletion)?);
+    }
+    let readings = describe_count(preview.deleted);
+    options.confirmation.ask_to_delete(&format!("{readings} in {}", describe_selection(&deletion)))?;
+    let result = api.post(PATH, &deletion)?;
+    let mut other_places = other_places::in_cluster(&mut api, &deletion);
+    other_places.extend(other_places::outside_cluster());
+    print_result(admin.format, &Report { result, other_places }, |Report { result, other_places }| {
+        let (readings, places) = (describe_count(result.deleted), other_places::describe(other_places));
+        format!("deleted {readings} from the archive\n{places}{}", notes(&result.warnings))
+    })
+}
+
+/// The failure for a `deletion` without readings. It suggests a wildcard if that would select some.
+fn no_reading(api: &mut Api, deletion: &Deletion) -> Result<Failure, Failure> {
+    let mut selection = format!("archived reading matches {}", describe_selection(deletion));
+    if !deletion.filter.ends_with('#') {
+        let filter = format!("{}/#", deletion.filter.trim_end_matches('/'));
+        let wider: ReadingsDeleted = api.post(PREVIEW, &Deletion { filter: filter.clone(), ..*deletion })?;
+        if wider.deleted.readings > 0 {
+            selection += &format!(", but {} has {}", shell_word(&filter), describe_count(wider.deleted));
+        }
+    }
+    Ok(nothing_matches(&selection))
+}
+
+pub(super) fn undelete(admin: &AdminOptions, name: &DeletionName) -> Result<(), Failure> {
+    let changed = admin.connect()?.delete(&with_query(PATH, name))?;
+    let summary = format!(
+        "withdrew the deletion of {}; `quorate archive import` can bring its readings back from a backup",
+        name.filter
+    );
+    print_change(admin.format, &changed, &summary)
+}
+
+fn deletion(options: &Options) -> Result<Deletion, Failure> {
+    let Options { filter, since, until, time_zone, confirmation: _ } = options;
+    for (flag, text) in [("--since", since), ("--until", until)] {
+        if let Some(ambiguity) = text.as_ref().and_then(|text| ambiguous_age_warning(flag, text)) {
+            return Err(Failure::usage(ambiguity));
+        }
+    }
+    let (zone, now) = (time_zone.as_deref(), SystemTime::now());
+    let [since, until] = [since, until].map(|text| resolve_local_day(text.as_deref(), zone, now));
+    let range =
+        TimeRange::parse(since.as_deref(), until.as_deref(), &parse_zone(zone.unwrap_or("UTC"))?, now)?;
+    Ok(Deletion {
+        filter: filter.clone(),
+        since_ms: range.since_ms.max(0),
+        until_ms: range.until_ms,
+        requested_ms: 0,
+    })
+}
+
+fn describe_selection(Deletion { filter, since_ms, until_ms, .. }: &Deletion) -> String {
+    let since = if *since_ms == 0 { String::new() } else { format!(" from {}", describe_utc(*since_ms)) };
+    let until = if *until_ms == i64::MAX { "now".to_owned() } else { describe_utc(*until_ms) };
+    format!("{filter}{since} until {until}")
+}

@@ -1,0 +1,191 @@
+//! Finds the places outside the archive that still have deleted readings, and the commands that clear them.
+
+use crate::commands::admin::api::{Api, with_query};
+use quorate_common::admin_types::archive::Deletion;
+use quorate_common::admin_types::v1::List;
+use quorate_common::admin_types::v1::bridges::{Bridge, DeadLetter};
+use quorate_common::admin_types::v1::messages::MessageDetails;
+use quorate_common::admin_types::v1::sessions::{SessionDetails, SessionSummary};
+use quorate_common::error::Failure;
+use quorate_common::escape::{plain, shell_word};
+use quorate_common::filter_sets::{covers, intersect};
+use quorate_common::noun::counted;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The number of retained messages whose times are checked.
+const RETAINED_MAX: usize = 1_000;
+/// The number of queues that are checked, longest first. Each takes a request.
+const QUEUES_MAX: usize = 500;
+
+/// A place that has, or may have, some of the readings.
+#[derive(Serialize)]
+pub(super) struct Place {
+    description: String,
+    /// The command that clears the place. Null if Quorate has none.
+    command: Option<String>,
+}
+
+impl Place {
+    fn new(description: String, subcommand: &str, argument: &str) -> Self {
+        Place { description, command: Some(command(subcommand, argument)) }
+    }
+
+    fn without_command(description: impl Into<String>) -> Self {
+        Place { description: description.into(), command: None }
+    }
+}
+
+fn command(subcommand: &str, argument: &str) -> String {
+    let separator = if argument.starts_with('-') { "-- " } else { "" };
+    format!("quorate {subcommand} {separator}{}", shell_word(argument))
+}
+
+/// One line for each place, and one for its command.
+pub(super) fn describe(places: &[Place]) -> String {
+    let mut text = if places.is_empty() { "" } else { "such readings remain in:\n" }.to_owned();
+    for Place { description, command } in places {
+        text += &format!("- {}\n", plain(description));
+        text.extend(command.iter().map(|command| format!("    {}\n", plain(command))));
+    }
+    text
+}
+
+/// The places that the cluster cannot inspect.
+pub(super) fn outside_cluster() -> [Place; 2] {
+    [
+        Place {
+            description: "earlier backups, until their rotation; this replaces all backups in a directory"
+                .to_owned(),
+            command: Some("quorate backup --archive --keep 1 DIRECTORY/".to_owned()),
+        },
+        Place::without_command("any export, recorder's database or bridged broker that has received them"),
+    ]
+}
+
+/// The retained messages, queues and dead letters with readings of `deletion`. A failed search is listed as a place.
+pub(super) fn in_cluster(api: &mut Api, deletion: &Deletion) -> Vec<Place> {
+    let mut search = Search { api, deletion, places: Vec::new(), is_complete: true };
+    let results = [search.retained(), search.queues(), search.dead_letters()];
+    let silent_node = (!search.is_complete).then(|| "a node did not respond".to_owned());
+    let cause = results.into_iter().find_map(Result::err).map(|error| error.to_string()).or(silent_node);
+    let unknown =
+        cause.map(|cause| format!("perhaps other retained messages, queues or dead letters ({cause})"));
+    search.places.into_iter().chain(unknown.map(Place::without_command)).collect()
+}
+
+struct Search<'s> {
+    api: &'s mut Api,
+    deletion: &'s Deletion,
+    places: Vec<Place>,
+    is_complete: bool,
+}
+
+impl Search<'_> {
+    fn retained(&mut self) -> Result<(), Failure> {
+        let filter = &self.deletion.filter;
+        let list = self.list(&with_query("/retained", &[("filter", filter)]), Some(RETAINED_MAX))?;
+        if let Some(share) = self.share(&list.items, list.total, true) {
+            let description = format!("{share} of {} in {filter}", counted(list.total, "retained message"));
+            self.places.push(Place::new(description, "retained delete", filter));
+        }
+        Ok(())
+    }
+
+    fn queues(&mut self) -> Result<(), Failure> {
+        let sessions: List<SessionSummary> = self.list("/sessions?sort=messages", Some(QUEUES_MAX + 1))?;
+        let mut queues = sessions.items.iter().filter(|session| session.messages > 0);
+        for session in queues.by_ref().take(QUEUES_MAX) {
+            let details = self.api.get(&with_query("/session", &[("id", &session.client)]))?;
+            self.queue(&details);
+        }
+        if queues.next().is_some() {
+            let description = format!("perhaps other queues; only the {QUEUES_MAX} longest were checked");
+            self.places.push(Place::without_command(description));
+        }
+        Ok(())
+    }
+
+    fn queue(&mut self, SessionDetails { session, filters, queued, .. }: &SessionDetails) {
+        let mut filters =
+            filters.iter().map(|it| &it.filter).chain(session.group.as_ref().map(|_| &session.client));
+        let subscribes = filters.any(|it| intersect(without_share(it), &self.deletion.filter).is_some());
+        let Some(share) = self.share(queued, session.messages, subscribes) else { return };
+        let (client, messages) = (&session.client, counted(session.messages, "message"));
+        let description = format!("{share} of {messages} in the queue of \"{client}\"");
+        self.places.push(match (&session.group, client.strip_prefix("$bridge/")) {
+            (Some(group), _) => {
+                let commands =
+                    Vec::from_iter(group.clients.iter().map(|member| command("sessions delete", member)));
+                Place { description, command: Some(commands.join("; ")) }
+            }
+            (None, Some(bridge)) => Place::new(description, "bridges remove", bridge),
+            (None, None) => Place::new(description, "sessions delete", client),
+        });
+    }
+
+    fn dead_letters(&mut self) -> Result<(), Failure> {
+        // The wildcard selects the dead letters of all bridges and sessions, but does not tell their owners.
+        let (mut unassigned, _) = self.count_dead_letters("/bridge/dead-letters", ("bridge", "+"))?;
+        if unassigned == 0 {
+            return Ok(());
+        }
+        let bridges = self.list::<Bridge>("/bridges", None)?.items.into_iter().map(|it| (it.name, true));
+        let sessions = self.list::<SessionSummary>("/sessions?sort=client", None)?.items.into_iter();
+        for (owner, is_bridge) in bridges.chain(sessions.map(|it| (it.client, false))) {
+            let (route, key, subcommand) = match is_bridge {
+                true => ("/bridge/dead-letters", "bridge", "bridges discard"),
+                false => ("/session/dead-letters", "id", "sessions discard"),
+            };
+            let (count, total) = self.count_dead_letters(route, (key, &owner))?;
+            if count > 0 {
+                let description = format!("{count} of {} of \"{owner}\"", counted(total, "dead letter"));
+                self.places.push(Place::new(description, subcommand, &owner));
+            }
+            unassigned = unassigned.saturating_sub(count);
+            if unassigned == 0 {
+                return Ok(());
+            }
+        }
+        self.places.push(Place {
+            description: format!("{} of a removed bridge or session", counted(unassigned, "dead letter")),
+            command: Some("quorate bridges discard NAME; quorate sessions discard CLIENT".to_owned()),
+        });
+        Ok(())
+    }
+
+    /// The number of deleted readings among the dead letters of `owner`, and the number of all its dead letters.
+    fn count_dead_letters(&mut self, route: &str, owner: (&str, &str)) -> Result<(u64, u64), Failure> {
+        let list: List<DeadLetter> = self.list(&with_query(route, &[owner]), None)?;
+        Ok((list.items.iter().filter(|stored| self.is_deleted(&stored.message)).count() as u64, list.total))
+    }
+
+    fn list<T: DeserializeOwned>(&mut self, path: &str, limit: Option<usize>) -> Result<List<T>, Failure> {
+        let list = self.api.list(path, limit)?;
+        self.is_complete &= list.is_complete;
+        Ok(list)
+    }
+
+    /// How many of `total` messages are deleted readings, as `3` or `up to 30`, unless there are none. Only the
+    /// `first` messages are known. The others count if they `may_match`, or if one of the first does.
+    fn share(&self, first: &[MessageDetails], total: u64, may_match: bool) -> Option<String> {
+        let found = first.iter().filter(|message| self.is_deleted(message)).count() as u64;
+        match total.saturating_sub(first.len() as u64) {
+            0 => (found > 0).then(|| found.to_string()),
+            unknown => (found > 0 || may_match).then(|| format!("up to {}", found + unknown)),
+        }
+    }
+
+    fn is_deleted(&self, message: &MessageDetails) -> bool {
+        let Deletion { filter, since_ms, until_ms, .. } = self.deletion;
+        covers(filter, &message.topic)
+            && message
+                .arrived_ms
+                .is_none_or(|arrived_ms| (*since_ms..*until_ms).contains(&(arrived_ms as i64)))
+    }
+}
+
+/// The topic filter of a subscription, which may be shared.
+fn without_share(filter: &str) -> &str {
+    filter.strip_prefix("$share/").and_then(|rest| rest.split_once('/')).map_or(filter, |(_, filter)| filter)
+}
