@@ -46,6 +46,7 @@ export class Archive {
       return response.end(JSON.stringify({ topics, total: topics.length }));
     }
     if (route === "plot") return this.isStalled || response.end(JSON.stringify({ ...plot(query), warnings: this.warnings }));
+    if (route === "gaps") return response.end(JSON.stringify({ gaps: plot(query).gaps }));
     // The file is its own query, which tests can then inspect.
     response.write(`${query}`, () => (this.interruptsDownloads ? response.destroy() : response.end()));
   }

@@ -218,6 +218,12 @@ test("a refusal is shown and can be retried, and a cluster without an archive na
   await page.shows("start one with quorate archive add FILTER");
 });
 
+test("a download across a gap says so", async t => {
+  await visit(t, [FREEZER], "year");
+  await page.download("Download CSV");
+  await page.shows("The file can lack readings, because its period has 1 gap.");
+});
+
 test("a download has the plotted topics and times, and an interrupted one saves no file", async t => {
   const { archive } = await visit(t, [FREEZER, MARKUP], "week");
   await page.click("Earlier");
