@@ -5,7 +5,7 @@
 
 use crate::base::backlog_policy::{BacklogOptions, Headroom};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::Incarnation;
+use crate::base::ids::{Incarnation, is_archive};
 use crate::base::time::{Duration, Instant};
 use crate::shard::backlog::{BacklogOp, weight};
 use crate::shard::{Attachment, QueueLimits, ShardState, is_subqueue};
@@ -27,6 +27,7 @@ struct QueueTotal<'a> {
     /// `None` for a shared subscription, whose filter is in `client`.
     session: Option<Attachment>,
     client: &'a ByteString,
+    is_connected: bool,
     messages: u64,
     bytes: u64,
 }
@@ -92,10 +93,17 @@ impl<'a> NodeBacklog<'a> {
             .filter(|_| self.bytes >= bytes_max);
         // The memory of a queue depends on the number of its messages, and hardly on their size.
         let count_max = threshold(messages_max, headroom.memory_bytes, budgets.memory_margin_bytes());
-        if weight_max.is_none() && count_max.is_none() && !has_reached(self.messages, self.bytes) {
+        let absent_weight_max = self.absent_weight_max(headroom.disk_bytes, budgets);
+        if weight_max.or(absent_weight_max).or(count_max).is_none() && !has_reached(self.messages, self.bytes)
+        {
             return Vec::new();
         }
         let full = self.totals().iter().filter(|total| {
+            let weight_max = match total.is_connected {
+                // A connected copy of the archive gives way last, and reports that itself.
+                true => weight_max.filter(|_| !is_archive(total.client)),
+                false => absent_weight_max.or(weight_max),
+            };
             has_reached(total.messages, total.bytes)
                 || weight_max.is_some_and(|max| total.weight() >= max)
                 || count_max.is_some_and(|max| total.messages >= max)
@@ -124,6 +132,13 @@ impl<'a> NodeBacklog<'a> {
         sessions
     }
 
+    /// The size from which the queue of an absent client is full, if an archive needs the rest of the disk. It
+    /// applies however small the whole backlog is, and a raised queue limit does not raise it.
+    fn absent_weight_max(&self, free_bytes: u64, budgets: BacklogOptions) -> Option<u64> {
+        threshold(self.limits.queue_bytes_max.min(budgets.margin_bytes), free_bytes, budgets.margin_bytes)
+            .filter(|_| self.states.iter().any(|state| state.archive_queues().next().is_some()))
+    }
+
     /// The memory that counts against the budget.
     fn memory_bytes(&self) -> u64 {
         // Visit the sessions only if a queue can be long enough for the budget to stop it.
@@ -144,9 +159,11 @@ impl<'a> NodeBacklog<'a> {
         let room = if self.states.iter().any(|state| is_limited(state)) { 0 } else { room };
         // Queue limits apply from a backlog of `limited_at` on. Under them, it may grow to `budget_bytes`.
         let limited_at = self.bytes.saturating_add(room);
-        let budget_bytes = limited_at.max(bytes_max.min(self.bytes.saturating_add(free_bytes)));
-        let is_small =
-            self.bytes < bytes_max / SMALL_SHARE && self.messages < messages_max / 2 && of_memory < 50;
+        let queue_max = self.absent_weight_max(free_bytes, budgets).unwrap_or(bytes_max);
+        let budget_bytes = limited_at.max(queue_max.min(self.bytes.saturating_add(free_bytes)));
+        let is_small = self.bytes < (bytes_max / SMALL_SHARE).min(queue_max)
+            && self.messages < messages_max / 2
+            && of_memory < 50;
         let largest = if is_small { None } else { self.totals().iter().max_by_key(|total| total.weight()) };
         let percent = largest.map_or(0, |largest| {
             let of_count = percent(largest.messages, messages_max).min(percent(self.bytes, limited_at));
@@ -176,13 +193,21 @@ impl<'a> NodeBacklog<'a> {
                 let session = (!is_subqueue(incarnation))
                     .then_some(Attachment { incarnation, epoch: participant.epoch });
                 let client = &participant.client_id;
-                (messages > 0).then_some(QueueTotal { session, client, messages: messages.into(), bytes })
+                let is_connected = participant.bound.is_some();
+                (messages > 0).then_some(QueueTotal {
+                    session,
+                    client,
+                    is_connected,
+                    messages: messages.into(),
+                    bytes,
+                })
             });
             let mut totals: Vec<_> = parts.collect();
             totals.sort_by_key(|part| (part.session, part.client));
             totals.dedup_by(|part, total| {
                 let is_same = (part.session, part.client) == (total.session, total.client);
                 if is_same {
+                    total.is_connected |= part.is_connected;
                     total.messages += part.messages;
                     total.bytes += part.bytes;
                 }

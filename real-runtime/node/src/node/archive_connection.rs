@@ -113,6 +113,12 @@ impl<S: Stream> Node<S> {
         ArchivePort::of(&mut *self.broker).map(ArchivePort::queues).unwrap_or_default()
     }
 
+    /// The space that the log has for new messages.
+    #[doc(hidden)]
+    pub fn unreserved_disk_bytes(&self) -> u64 {
+        self.disk_space.bytes.saturating_sub(self.disk_space.reserve)
+    }
+
     /// Passes bytes, or else the end of the connection, to the archive if `conn` is its connection.
     pub(super) fn send_to_archive(&mut self, conn: ConnId, bytes: Option<Bytes>) {
         if let Some(inbox) = self.archive.as_mut().filter(|inbox| inbox.conn == conn) {

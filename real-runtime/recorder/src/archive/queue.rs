@@ -42,10 +42,42 @@ impl Store {
         if !self.is_attached && !matches!(events.first(), Some(QueueEvent::Attached { .. })) {
             return Err(ArchiveError::Moved);
         }
+        self.extend_stop(now_ms);
         self.write(|store| events.into_iter().try_for_each(|event| store.apply(event, now_ms)))?;
         // The caller acknowledges the readings, so they must be in the file that a restart opens.
         self.check_in_place()?;
         if self.staged.1 >= STAGED_BYTES_MAX { self.merge() } else { Ok(()) }
+    }
+
+    /// Stops or resumes the copy. A stopped copy's queue takes no new readings, so that period is a gap. The readings
+    /// that the queue already has are still stored, up to the budget.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn set_stopped(&mut self, is_stopped: bool, now_ms: i64) -> Result<(), ArchiveError> {
+        if is_stopped == self.is_stopped() {
+            return Ok(());
+        }
+        self.extend_stop(now_ms);
+        self.stopped_ms = is_stopped.then_some(now_ms);
+        self.write(|_| Ok(()))
+    }
+
+    /// See [`Store::set_stopped`].
+    pub fn is_stopped(&self) -> bool {
+        self.stopped_ms.is_some()
+    }
+
+    /// Whether the last reading of the queue has exceeded the budget.
+    pub fn is_discarding(&self) -> bool {
+        self.state.queue.discarded_ms.is_some()
+    }
+
+    fn extend_stop(&mut self, now_ms: i64) {
+        if let Some(from_ms) = self.stopped_ms {
+            self.add_gap(from_ms, now_ms, GapReason::DiskBudget);
+            self.stopped_ms = Some(now_ms);
+        }
     }
 
     fn apply(&mut self, event: QueueEvent, now_ms: i64) -> Result<(), ArchiveError> {
@@ -91,7 +123,8 @@ impl Store {
             BARRIER_TOPIC => Ok(()),
             GAP_TOPIC => {
                 let (gap, _) = Gap::of_notice(&message.payload, (synced_ms, now_ms));
-                self.add_gap(gap.from_ms, gap.to_ms, GapReason::QueueFull);
+                let reason = if self.is_over_budget() { GapReason::DiskBudget } else { GapReason::QueueFull };
+                self.add_gap(gap.from_ms, gap.to_ms, reason);
                 Ok(())
             }
             _ => self.stage(&Row::new(message, offset.0), now_ms),
@@ -99,7 +132,7 @@ impl Store {
     }
 
     fn stage(&mut self, row: &Row, now_ms: i64) -> Result<(), ArchiveError> {
-        if self.is_over_budget() {
+        if self.bytes >= self.budget_bytes {
             let previous_ms = self.state.queue.discarded_ms.replace(row.arrived_ms);
             self.add_gap(previous_ms.unwrap_or(row.arrived_ms), row.arrived_ms, GapReason::DiskBudget);
             return Ok(());

@@ -34,10 +34,6 @@ pub(super) struct QueueState {
 }
 
 impl QueueState {
-    pub(super) fn is_discarding(&self) -> bool {
-        self.discarded_ms.is_some()
-    }
-
     /// The time of the subscription to each filter of `policy` that has one.
     pub(super) fn subscribed_ms(&self, policy: &ArchivePolicy) -> BTreeMap<String, i64> {
         policy.filters.iter().filter_map(|it| Some((it.filter.clone(), self.subscribed_at(it)?))).collect()

@@ -63,7 +63,7 @@ pub struct Summary {
     pub gaps: Vec<ArchiveGap>,
     /// Changes whenever a gap is added or grows, or the file is opened again.
     pub gap_version: u64,
-    /// Whether readings are being discarded.
+    /// Whether the copy is [stopped](Store::set_stopped), or has reached its budget.
     pub is_over_budget: bool,
     /// Whether the file may still have rows of a requested deletion.
     pub is_purging: bool,
@@ -102,6 +102,8 @@ pub struct Store {
     pub(super) staged: (u64, usize),
     pub(super) bytes: u64,
     pub(super) budget_bytes: u64,
+    /// While the copy is stopped, the end of the gap that records it.
+    pub(super) stopped_ms: Option<i64>,
     /// The ID of the topic at which the purge continues.
     pub(super) purge_from: Option<i64>,
     pub(super) is_attached: bool,
@@ -150,6 +152,7 @@ impl Store {
             staged: (staged.0 as u64, staged.1 as usize),
             bytes: 0,
             budget_bytes: u64::MAX,
+            stopped_ms: None,
             purge_from: None,
             is_attached: false,
             connection,
@@ -249,10 +252,9 @@ impl Store {
         }
     }
 
-    /// Whether rows are refused. After a refusal, a twentieth of the budget must become free.
+    /// Whether rows from other files are refused.
     pub(super) fn is_over_budget(&self) -> bool {
-        let margin = if self.state.queue.is_discarding() { self.budget_bytes / 20 } else { 0 };
-        self.bytes >= self.budget_bytes - margin
+        self.is_stopped() || self.bytes >= self.budget_bytes
     }
 
     /// Fails if the file or its log was deleted or replaced. SQLite would keep writing, and lose the rows.

@@ -162,6 +162,19 @@ fn beyond_the_budget_a_gap_replaces_the_readings() {
 }
 
 #[test]
+fn a_stopped_copy_still_stores_its_queue_and_has_a_gap_until_it_resumes() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = attach(&dir.path().join("copy"), 1, START_MS);
+    store.set_stopped(true, START_MS + 10).unwrap();
+    store.record(vec![delivery(0)], START_MS + 20).unwrap();
+    assert!(matches!(store.insert(&rows(1, 1), false), Err(ArchiveError::OverBudget)));
+    store.set_stopped(false, START_MS + 30).unwrap();
+    store.record(vec![delivery(1)], START_MS + 40).unwrap();
+    assert_eq!(gaps(&store), [(START_MS + 10, START_MS + 30, GapReason::DiskBudget)]);
+    assert_eq!(store.summary(NOW_MS).readings, 2);
+}
+
+#[test]
 fn deleted_and_expired_rows_free_their_space_and_do_not_return() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("copy");

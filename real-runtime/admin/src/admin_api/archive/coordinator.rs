@@ -1,5 +1,5 @@
 //! Changes the policy without an operator: its holders, the start of its filters, and its time of retention.
-//! Also keeps the archive's queues out of the space that other sessions need.
+//! Also deletes the queues that no copy needs.
 
 use super::calls::{FetchStatus, FetchTime, PassBarrier};
 use super::{TICK, now_ms};
@@ -260,7 +260,8 @@ fn plan_holders(
     holders
 }
 
-/// Deletes the sessions of former holders, and those whose queues take more than the rest of a budget.
+/// Deletes the sessions of former holders. Also deletes a queue that takes more than the rest of a budget, if its
+/// holder can fetch the readings from a complete copy.
 async fn limit_queues(server: &Server) -> Result<(), AdminError> {
     let node = server.cluster.node();
     let Some(policy) = server.archive_policy() else { return Ok(()) };
@@ -273,21 +274,29 @@ async fn limit_queues(server: &Server) -> Result<(), AdminError> {
                 usage.memory_bytes > usage.memory_budget_bytes / 2 && bytes >= usage.bytes / 2;
             bytes > usage.budget_bytes.saturating_sub(usage.bytes) || is_short_of_memory
         });
-        if is_too_large {
+        let is_redundant = is_too_large && can_repair(server, holder).await;
+        if is_redundant {
             tracing::warn!(
                 name: "archive_queue_deleted", target: "storage",
                 node = holder.0, messages,
                 "deleting the queue of a copy of the archive, to leave the space to other sessions; that copy \
-                 will fetch the readings from another one, or have a gap"
+                 will fetch the readings from another one"
             );
         } else if !policy.holders.contains(&holder.0) {
             server.confirm_policy().await?;
         }
-        if is_too_large || server.archive_policy().is_some_and(|policy| !policy.holders.contains(&holder.0)) {
+        if is_redundant || server.archive_policy().is_some_and(|policy| !policy.holders.contains(&holder.0)) {
             delete_session(server, holder).await?;
         }
     }
     Ok(())
+}
+
+/// Whether the copy of `holder` is absent or incomplete, while another one is complete.
+async fn can_repair(server: &Server, holder: NodeId) -> bool {
+    let mut complete = statuses(server, false).await;
+    complete.retain(|_, status| status.problem.is_none());
+    !complete.is_empty() && !complete.contains_key(&holder.0)
 }
 
 #[cfg(test)]

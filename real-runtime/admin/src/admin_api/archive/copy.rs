@@ -1,7 +1,8 @@
 //! Runs the work on this node's file outside the event loop, and reopens the file after a failure.
 
 use super::now_ms;
-use crate::admin_api::archive_state::copy::{CopyState, Location};
+use crate::admin_api::archive_state::budget::Usage;
+use crate::admin_api::archive_state::copy::{BrokerSpace, CopyState, Location};
 use crate::admin_api::state::Server;
 use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_node::simulation;
@@ -32,26 +33,33 @@ impl Server {
         let copy = &self.archive.copy;
         let mut slot = copy.store.clone().lock_owned().await;
         let policy = ArchivePolicy::clone(&*self.archive_policy().ok_or("the cluster has no archive")?);
-        let (location, may_create, now_ms) =
-            (copy.location.clone(), self.holder_policy().is_some(), now_ms());
+        let (location, is_holder, now_ms) = (copy.location.clone(), self.holder_policy().is_some(), now_ms());
         let durability = if simulation::is_active() { Durability::Simulated } else { Durability::Live };
-        let path = location.path(&policy);
+        let (path, broker) = (location.path(&policy), self.broker_space());
         let work = spawn_blocking(move || {
             let path = location.path(&policy);
             let run = || {
-                if slot.is_none() && (may_create || path.exists()) {
-                    *slot = Some(open(&location, &path, durability, now_ms)?);
+                if slot.is_none() && (is_holder || path.exists()) {
+                    *slot = Some(open(&location, &path, durability, broker, now_ms)?);
                 }
                 let Some(store) = &mut *slot else { return Ok(None) };
                 store.check_in_place()?;
-                let budget_bytes = location.budget(store.bytes());
-                store.set_budget(budget_bytes);
+                let usage = Usage {
+                    bytes: store.bytes(),
+                    is_stopped: store.is_stopped(),
+                    is_discarding: store.is_discarding(),
+                };
+                let budget = location.budget(usage, broker);
+                store.set_budget(budget.discard_bytes);
                 store.set_policy(&policy)?;
+                // A former holder has no queue, and misses nothing.
+                store.set_stopped(budget.is_stopped && is_holder, now_ms)?;
                 let result = match job(store) {
                     Err(error @ ArchiveError::OverBudget) => Err(error),
                     result => Ok(result?),
                 };
-                Ok(Some((result, CopyState { summary: store.summary(now_ms), budget_bytes, error: None })))
+                let (summary, is_stopped) = (store.summary(now_ms), Some(store.is_stopped()));
+                Ok(Some((result, CopyState { summary, budget_bytes: budget.bytes, is_stopped, error: None })))
             };
             let result = run().or_else(|error| {
                 *slot = None;
@@ -71,10 +79,20 @@ impl Server {
             Err(error) => return Err(self.on_archive_error(&path, &error)),
         };
         let previous = copy.state.replace(state);
-        if previous.summary.gaps != copy.state().summary.gaps || previous.summary.has_open_deletions {
+        if previous.summary.gaps != copy.state().summary.gaps
+            || previous.is_stopped != copy.state().is_stopped
+            || previous.summary.has_open_deletions
+        {
             self.archive.changed.notify_waiters();
         }
         result.map_err(|error| error.to_string())
+    }
+
+    fn broker_space(&self) -> BrokerSpace {
+        let own = self.cluster.own_id();
+        let mut node = self.cluster.node().borrow_mut();
+        let queue_bytes = node.archive_queues().get(&own).map_or(0, |(_, bytes)| *bytes);
+        BrokerSpace { unreserved_bytes: node.unreserved_disk_bytes(), queue_bytes }
     }
 
     fn on_archive_error(&self, path: &Path, error: &ArchiveError) -> String {
@@ -123,6 +141,7 @@ fn open(
     location: &Location,
     path: &Path,
     durability: Durability,
+    broker: BrokerSpace,
     now_ms: i64,
 ) -> Result<Store, ArchiveError> {
     // The parents are not created, because they may be on a disk that is not mounted.
@@ -131,7 +150,8 @@ fn open(
         _ => {}
     }
     location.remove_downloads()?;
-    let store = archive::open_or_salvage(path, durability, &|bytes| location.budget(bytes), now_ms)?;
+    let budget = |bytes| location.budget(Usage { bytes, ..Usage::default() }, broker).bytes;
+    let store = archive::open_or_salvage(path, durability, &budget, now_ms)?;
     if durability == Durability::Live {
         File::open(&location.directory)?.sync_all()?;
         sync_ancestors(&location.directory)?;

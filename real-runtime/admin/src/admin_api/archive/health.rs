@@ -100,8 +100,13 @@ fn conditions(server: &Server, policy: &ArchivePolicy, status: Option<&CopyStatu
     let mut conditions = Vec::from_iter(missing);
     let Some(status) = status else { return conditions };
     let usage = format!("{} of {}", format_bytes(status.bytes), format_bytes(status.budget_bytes));
-    let remedy =
-        "shorten `--keep`, run `quorate archive delete`, free disk space, or raise `archive.size_max_mib`";
+    let is_limited = status.budget_bytes == u64::from(server.config.archive.size_max_mib) << 20;
+    let remedy = match is_limited {
+        true => "raise `archive.size_max_mib`, shorten `--keep`, or run `quorate archive delete`",
+        false => {
+            "free disk space, move backups to another disk, shorten `--keep`, or run `quorate archive delete`"
+        }
+    };
     let differing = server.archive.observations.borrow().differing.first().copied();
     let difference = differing.map(|other| format!("it differs from the copy of node {other}"));
     if server.archive.copy.state().summary.is_over_budget {

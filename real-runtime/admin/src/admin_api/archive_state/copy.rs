@@ -1,5 +1,6 @@
 //! The place, the budget and the state of this node's file.
 
+use super::budget::{Budget, Disk, Usage};
 use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::Config;
 use quorate_node::os::host_stats::HostStats;
@@ -14,18 +15,22 @@ use tokio::sync::Mutex;
 
 /// The prefix of the temporary files for SQLite copies.
 const DOWNLOAD_PREFIX: &str = "download-";
-/// The space that the archive leaves free on the disk of the log. A small disk keeps a quarter of its size.
-const SHARED_RESERVE_BYTES: u64 = 1 << 30;
-/// The same on a disk of its own, for SQLite's log and for deletions.
-const OWN_RESERVE_BYTES: u64 = 64 << 20;
 
 /// The place of the file, and the rules for its size.
 #[derive(Clone, Debug)]
 pub(in crate::admin_api) struct Location {
     pub(in crate::admin_api) directory: PathBuf,
     data: PathBuf,
-    /// 0 for the default.
-    size_max_bytes: u64,
+    size_max_bytes: Option<u64>,
+}
+
+/// The state of the broker on which the budget depends.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::admin_api) struct BrokerSpace {
+    /// The space that the log has for new messages.
+    pub(in crate::admin_api) unreserved_bytes: u64,
+    /// The size of this copy's queue.
+    pub(in crate::admin_api) queue_bytes: u64,
 }
 
 impl Location {
@@ -49,23 +54,28 @@ impl Location {
         Ok(())
     }
 
-    /// The budget of a file that now has `bytes`.
-    pub(in crate::admin_api) fn budget(&self, bytes: u64) -> u64 {
+    pub(in crate::admin_api) fn budget(&self, usage: Usage, broker: BrokerSpace) -> Budget {
+        self.disk(broker).budget(usage, self.size_max_bytes)
+    }
+
+    /// The size that one of `count` temporary files may have. Together they leave half of the room to the copy.
+    pub(in crate::admin_api) fn temporary_bytes_max(&self, count: u16) -> u64 {
+        self.disk(BrokerSpace { unreserved_bytes: u64::MAX, queue_bytes: 0 }).room() / 2 / u64::from(count)
+    }
+
+    fn disk(&self, broker: BrokerSpace) -> Disk {
         let device = |path: &Path| path.metadata().map(|directory| directory.dev()).ok();
         let [own, log] = [&self.directory, &self.data].map(|path| HostStats::sample_disk(path));
         // The subvolumes of one disk have different device numbers, but the same size.
         let is_shared =
             device(&self.directory) == device(&self.data) || own.disk_total_bytes == log.disk_total_bytes;
-        let available = own.disk_free_bytes.unwrap_or(0) + bytes;
-        let (share, reserve) =
-            if is_shared { (available / 2, SHARED_RESERVE_BYTES) } else { (available, OWN_RESERVE_BYTES) };
-        let limit = if self.size_max_bytes == 0 { share } else { self.size_max_bytes };
-        limit.min(available.saturating_sub(reserve.min(own.disk_total_bytes.unwrap_or(0) / 4)))
-    }
-
-    /// The size that one of `count` temporary files may have.
-    pub(in crate::admin_api) fn temporary_bytes_max(&self, count: u16) -> u64 {
-        Location { size_max_bytes: u64::MAX, ..self.clone() }.budget(0) / u64::from(count)
+        Disk {
+            total_bytes: own.disk_total_bytes.unwrap_or(0),
+            free_bytes: own.disk_free_bytes.unwrap_or(0),
+            incoming_bytes: if is_shared { 0 } else { broker.queue_bytes },
+            // The log counts each byte of a message at least twice: in a segment, and in the next snapshot.
+            log_room_bytes: if is_shared { broker.unreserved_bytes.saturating_mul(2) } else { u64::MAX },
+        }
     }
 }
 
@@ -74,6 +84,8 @@ impl Location {
 pub(in crate::admin_api) struct CopyState {
     pub(in crate::admin_api) summary: Summary,
     pub(in crate::admin_api) budget_bytes: u64,
+    /// Whether the copy's disk is full. `None` before the first job.
+    pub(in crate::admin_api) is_stopped: Option<bool>,
     /// Why the file cannot be used.
     pub(in crate::admin_api) error: Option<String>,
 }
@@ -94,7 +106,7 @@ impl LocalCopy {
         let location = Location {
             directory: config.data.join(&config.archive.directory),
             data: config.data.clone(),
-            size_max_bytes: u64::from(config.archive.size_max_mib) << 20,
+            size_max_bytes: Some(u64::from(config.archive.size_max_mib) << 20).filter(|bytes| *bytes > 0),
         };
         LocalCopy {
             location,

@@ -1,6 +1,7 @@
 //! The state that the tasks of `archive` share.
 
 pub(super) mod barriers;
+pub(super) mod budget;
 pub(super) mod copy;
 pub(super) mod queries;
 

@@ -16,8 +16,8 @@ section! {
     pub struct ArchiveSection {
         /// The directory of the copy, which may be on a disk of its own. A relative path starts at `data`.
         pub directory: PathBuf = PathBuf::from("archive"),
-        /// The disk budget, in MiB. Beyond it, the copy stops recording. 0 allows half of the available space on
-        /// the disk of `data`, and nearly all of another disk.
+        /// A size limit, in MiB. Beyond it, the copy discards new readings, and publishers do not notice. With 0,
+        /// the copy records until its disk is nearly full.
         pub size_max_mib: u32 = 0,
         /// The number of exports and plots that this copy serves at once.
         pub queries_max: u16 = 4,
