@@ -83,7 +83,6 @@ pages! {
     security: "security.md",
     sensors: "sensors.md",
     site_model: "site-model.md",
-    small_machines: "small-machines.md",
     topics: "topics.md",
     torture: "torture.md",
 }
