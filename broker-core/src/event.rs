@@ -347,6 +347,11 @@ pub enum Event {
         /// The shard.
         shard: ShardId,
     },
+    /// A full queue has refused a publish.
+    PublishRefused {
+        /// The client identifier or the shared subscription that owns the queue.
+        queue: ByteString,
+    },
 }
 
 /// The identity of a client, as far as it is known.

@@ -76,7 +76,7 @@ variants! {
         Downtime,
         Retained,
     }
-    PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, }
+    PeerOp { Bind, Unbind, Route, Unroute, Retire, Publish, ReadRules, PublishDue, CleanMember, }
     AdminOp {
         ChangeSettings = "a cluster changes its settings with `MetaOp::Settings`",
         MarkArchive = "the archive runs in the operations campaign",

@@ -31,6 +31,11 @@ fn assert_judged(option: BrokerOption, uncaused: &str, ignored: &str) {
 }
 
 #[test]
+fn dropping_the_newest_is_judged() {
+    assert_judged(BrokerOption::DropNewest, "TakenOrRefused", "NackJustified");
+}
+
+#[test]
 fn dropping_the_oldest_is_judged() {
     assert_judged(BrokerOption::DropOldest, "OptionsApplied", "OptionsApplied");
 }

@@ -28,6 +28,8 @@ pub enum AdminError {
     Invalid(String),
     /// The node has reached its memory limit.
     OutOfMemory,
+    /// A full queue has refused the message.
+    QueueFull,
 }
 
 impl From<SettingsRefusal> for AdminError {
@@ -66,6 +68,10 @@ impl fmt::Display for AdminError {
             AdminError::RetainedFull => f.write_str(
                 "a limit on retained messages is reached; delete some, or raise \
                  `limits.retained_messages_max` or `limits.retained_bytes_max`",
+            ),
+            AdminError::QueueFull => f.write_str(
+                "the message is refused, because a subscriber's queue is full; `quorate sessions list` shows \
+                 the queues",
             ),
             AdminError::OutOfMemory => f.write_str(
                 "the node has reached its memory limit; raise `protection.memory_max_mib`, or add memory",

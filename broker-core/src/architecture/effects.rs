@@ -40,6 +40,7 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
             | Effect::Forward { .. } => {}
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
+            Effect::Refused { queue } => gateway.event(Event::PublishRefused { queue }),
             Effect::BacklogDropped { client_id, count, reason } => {
                 gateway.event(Event::BacklogDropped { client_id, count, reason });
             }
@@ -67,13 +68,15 @@ pub(super) fn confirm_publish(
     let reason = match verdict {
         Verdict::Accepted { matched } => accepted(*matched || live),
         Verdict::Duplicate => ReasonCode::Success,
-        Verdict::RetainedFull | Verdict::QueueFull => ReasonCode::QuotaExceeded,
+        Verdict::RetainedFull | Verdict::QueueFull | Verdict::BehindRefusal => ReasonCode::QuotaExceeded,
         // The client's session has ended or been taken over, and its connection is already closed.
         _ => return,
     };
     if let Some(receipt) = receipt {
-        if matches!(verdict, Verdict::QueueFull) {
-            gateway.on_queue_full(receipt.conn());
+        match verdict {
+            Verdict::QueueFull => gateway.on_queue_full(receipt.conn()),
+            Verdict::BehindRefusal => gateway.on_behind_refusal(receipt.conn()),
+            _ => {}
         }
         gateway.confirm(receipt, committed, Answer::Reason(reason));
     }

@@ -7,6 +7,7 @@ pub use check::SegmentFile;
 pub(crate) use check::SegmentStore;
 
 use crate::base::backlog_policy::{BacklogPolicy, Headroom};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Lsn, Offset, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
@@ -293,10 +294,12 @@ impl SegmentFiles {
         term: Term,
         segments: &Segments,
         headroom: Headroom,
+        level: FeatureLevel,
     ) -> Option<BacklogPolicy> {
         let proposed = self.proposed.get(&shard).filter(|(proposed_in, _)| *proposed_in == term);
         let current = proposed.map(|(_, policy)| *policy).or(segments.policy());
-        Some(self.port.options?.policy_for(headroom, current)).filter(|policy| Some(*policy) != current)
+        let policy = self.port.options?.policy_for(headroom, current).at_level(level);
+        (Some(policy) != current).then_some(policy)
     }
 
     pub(super) fn on_policy_proposed(&mut self, shard: ShardId, term: Term, policy: BacklogPolicy) {

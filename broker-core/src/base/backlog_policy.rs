@@ -1,18 +1,24 @@
 //! The settings for messages that wait for durable sessions. See `docs/internals/backlog.md`.
 
+use super::feature_level::FeatureLevel;
+use super::limits::Limits;
 use serde::{Deserialize, Serialize};
 
-/// The handling of a message for a session whose queue is full.
+/// The handling of a message for a session whose queue is full. The variant order is part of the on-disk
+/// format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Overflow {
     /// The session misses the new message.
-    #[default]
     DropNewest,
     /// A disconnected session loses its oldest messages instead.
     DropOldest,
     /// The publish is refused, so no subscriber receives the message.
     Refuse,
+    /// The session misses the new message if another queue or a connected subscriber takes it. Otherwise the
+    /// publish is refused.
+    #[default]
+    RefuseIfAllFull,
 }
 
 /// The backlog settings that affect how entries are applied, and are therefore replicated in a shard's log.
@@ -27,6 +33,21 @@ pub struct BacklogPolicy {
     pub is_unlimited: bool,
     /// The handling of a message for a full queue.
     pub overflow: Overflow,
+}
+
+impl BacklogPolicy {
+    /// The feature level required to apply this policy.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self.overflow {
+            Overflow::RefuseIfAllFull => FeatureLevel::LOSSLESS_QUEUES,
+            Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => FeatureLevel::MESSAGE_SEGMENTS,
+        }
+    }
+
+    /// The nearest policy that all replicas at `level` can apply.
+    pub(crate) fn at_level(self, level: FeatureLevel) -> Self {
+        if level < self.level() { BacklogPolicy { overflow: Overflow::DropNewest, ..self } } else { self }
+    }
 }
 
 /// A node's backlog configuration.
@@ -58,6 +79,14 @@ impl BacklogOptions {
             margin_bytes: 16 * u64::from(unit),
             memory_budget_bytes: u64::MAX,
         }
+    }
+
+    /// Whether queues may exceed `limits` while there is space, unless the configuration decides that. Only a
+    /// lowered limit always applies, so that raising a limit never shortens a backlog.
+    pub fn is_unlimited_by_default(limits: &Limits) -> bool {
+        let default = Limits::default();
+        limits.queue_messages_max >= default.queue_messages_max
+            && limits.queue_bytes_max >= default.queue_bytes_max
     }
 
     /// The part of the memory budget in which the queue limits are enforced.

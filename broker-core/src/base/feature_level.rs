@@ -163,6 +163,11 @@ impl FeatureLevel {
     #[doc(hidden)]
     pub const RETENTION_RULES: FeatureLevel = FeatureLevel::SEVENTH;
 
+    /// A publish is refused if no queue or subscriber takes it, and a retained publish beyond the limits is
+    /// delivered unless it is refused.
+    #[doc(hidden)]
+    pub const LOSSLESS_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
+
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::SEVENTH;
 

@@ -128,7 +128,7 @@ impl fmt::Display for PacketId {
 pub(crate) const ARCHIVE_ID_PREFIX: &str = "$archive/";
 
 /// Whether a session feeds a copy of the archive. See `docs/internals/archive.md`.
-pub(crate) fn is_archive(client_id: &str) -> bool {
+pub fn is_archive(client_id: &str) -> bool {
     client_id.starts_with(ARCHIVE_ID_PREFIX)
 }
 

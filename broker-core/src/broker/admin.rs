@@ -267,6 +267,7 @@ impl Commands {
             Response::Shard(Verdict::Accepted { matched }) => Ok(Outcome::Published { matched }),
             Response::Shard(Verdict::Applied) => Ok(Outcome::Skipped),
             Response::Shard(Verdict::RetainedFull) => Err(AdminError::RetainedFull),
+            Response::Shard(Verdict::QueueFull) => Err(AdminError::QueueFull),
             Response::Shard(Verdict::Admin(AdminVerdict::Deleted(sessions))) => {
                 pending.deleted = pending.deleted.saturating_add(sessions);
                 Ok(Outcome::Deleted { sessions: pending.deleted })

@@ -242,6 +242,8 @@ pub(crate) struct ColdState {
     pub(crate) has_joined_group: bool,
     /// Whether [`Event::OriginTimeIgnored`](crate::event::Event::OriginTimeIgnored) has been reported.
     pub(crate) has_ignored_origin_time: bool,
+    /// Whether a full queue has refused a publish of this clean MQTT 5.0 session.
+    pub(crate) has_met_full_queue: bool,
     /// Whether the retransmissions of all shards must precede any new message.
     pub(crate) retransmits_first: bool,
     /// The open QoS 2 exchanges of a session that was restored from a backup.
@@ -271,6 +273,7 @@ impl Empty for ColdState {
         refusals: LazyBox::empty(),
         has_joined_group: false,
         has_ignored_origin_time: false,
+        has_met_full_queue: false,
         retransmits_first: false,
         restored: None,
         bridge_copies: None,

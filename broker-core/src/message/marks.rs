@@ -8,9 +8,9 @@
 //! | first | the flags below |
 //! | second, if any | [`Resent::Echo`]'s `unconfirmed_s` |
 
-use super::Message;
+use super::{Message, is_node};
 use crate::base::time::Instant;
-use crate::codec::packet::PublishProperties;
+use crate::codec::packet::{PublishProperties, QoS};
 
 const UPGRADED: u32 = 1 << 2;
 const POSSIBLE_COPY: u32 = 1 << 3;
@@ -21,6 +21,9 @@ const ORIGIN_TIME: u32 = 1 << 6;
 pub(super) const ROUTED: u32 = 1 << 7;
 const REPEATS_FIRST: u32 = 1 << 8;
 const REPEATS_LATER: u32 = 1 << 9;
+const NO_REASON_CODE: u32 = 1 << 10;
+const CLEAN_SUBSCRIBER: u32 = 1 << 11;
+const NEVER_RESENT: u32 = 1 << 12;
 
 /// The largest Subscription Identifier that a packet can carry.
 const IDENTIFIER_MAX: u32 = (1 << 28) - 1;
@@ -122,6 +125,33 @@ impl Message {
 
     pub(crate) fn mark_origin_time(&mut self) {
         self.set_flag(ORIGIN_TIME);
+    }
+
+    /// Whether the acknowledgement of this retained message can tell its publisher of a refusal.
+    pub(crate) fn gets_reason_code(&self) -> bool {
+        self.qos > QoS::AtMostOnce && !is_node(&self.publisher) && !self.has_flag(UPGRADED | NO_REASON_CODE)
+    }
+
+    pub(crate) fn mark_no_reason_code(&mut self) {
+        self.set_flag(NO_REASON_CODE);
+    }
+
+    /// Whether a clean session of a standalone node subscribed to the message. Its shard does not know these.
+    pub(crate) fn has_clean_subscriber(&self) -> bool {
+        self.has_flag(CLEAN_SUBSCRIBER)
+    }
+
+    pub(crate) fn mark_clean_subscriber(&mut self) {
+        self.set_flag(CLEAN_SUBSCRIBER);
+    }
+
+    /// Whether the refusals of the publisher's connection are final, because its session ends with it.
+    pub(crate) fn is_never_resent(&self) -> bool {
+        self.has_flag(NEVER_RESENT)
+    }
+
+    pub(crate) fn mark_never_resent(&mut self) {
+        self.set_flag(NEVER_RESENT);
     }
 
     pub(super) fn set_flag(&mut self, flag: u32) {

@@ -251,10 +251,7 @@ impl Op {
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::READ_RULES
             }
-            Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::DISK_BUDGET,
-            Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues => FeatureLevel::GROUP_QUEUES,
-            Op::Backlog(op) if matches!(**op, BacklogOp::DropExpired(_)) => FeatureLevel::EAGER_EXPIRY,
-            Op::Backlog(_) => FeatureLevel::MESSAGE_SEGMENTS,
+            Op::Backlog(op) => op.level(),
             Op::SetReadRules { .. } => FeatureLevel::READ_RULES,
             Op::Admin(op) if matches!(**op, AdminOp::MarkArchive { .. }) => FeatureLevel::ARCHIVE,
             Op::Admin(_) => FeatureLevel::ADMINISTRATION,

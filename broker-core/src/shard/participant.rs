@@ -417,6 +417,37 @@ impl Participants {
         recipients
     }
 
+    /// The limits of the queue of `recipient`. A shared subscription's message cannot move to disk there, so
+    /// they are never lifted for it.
+    fn limits_for(
+        &self,
+        recipient: &Recipient,
+        messages: &MessageStore,
+        limits: &QueueLimits,
+    ) -> QueueLimits {
+        match recipient.group {
+            Some(_) => *limits,
+            None => overflow::limits_of(recipient.session, self, messages, limits),
+        }
+    }
+
+    /// Whether the queue of `recipient` has no space for a message of `size`.
+    pub(super) fn is_full(
+        &self,
+        recipient: &Recipient,
+        size: u64,
+        messages: &MessageStore,
+        limits: &QueueLimits,
+    ) -> bool {
+        let (count, bytes) = self.by_session[&recipient.session].queue.backlog();
+        overflow::is_full(
+            (count.into(), bytes),
+            size,
+            &self.limits_for(recipient, messages, limits),
+            messages,
+        )
+    }
+
     /// Queues a message for a session. If the queue is full, the message is dropped with a recorded
     /// reason. Returns false if this shard holds no queue for the session.
     pub(super) fn enqueue(
@@ -428,17 +459,10 @@ impl Participants {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let size = messages.resident_size(offset);
-        // A shared subscription's message cannot move to disk here, so the queue limits are never lifted for
-        // it.
-        let limits = if recipient.group.is_some() {
-            *limits
-        } else {
-            overflow::limits_of(recipient.session, self, messages, limits)
-        };
+        let limits = self.limits_for(&recipient, messages, limits);
         let Some(participant) = self.get_mut(recipient.session) else { return false };
         let (count, bytes) = participant.queue.backlog();
-        let is_full = count >= limits.queue_messages_max || bytes + size > limits.queue_bytes_max;
-        if is_full
+        if overflow::is_full((count.into(), bytes), size, &limits, messages)
             && (recipient.group.is_some()
                 || !overflow::drop_oldest(participant, size, messages, &limits, effects))
         {

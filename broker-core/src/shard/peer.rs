@@ -84,6 +84,12 @@ pub enum PeerOp {
         /// When the will was due.
         due: WillDue,
     },
+    /// A member of shared subscriptions has a clean session, so its full queue refuses no publish.
+    #[non_exhaustive]
+    CleanMember {
+        /// The session.
+        incarnation: Incarnation,
+    },
 }
 
 impl PeerOp {
@@ -112,6 +118,7 @@ impl PeerOp {
         match self {
             PeerOp::ReadRules { .. } => FeatureLevel::READ_RULES,
             PeerOp::PublishDue { .. } => FeatureLevel::LATE_WILLS,
+            PeerOp::CleanMember { .. } => FeatureLevel::LOSSLESS_QUEUES,
             PeerOp::Bind { .. }
             | PeerOp::Unbind { .. }
             | PeerOp::Route { .. }

@@ -55,6 +55,11 @@ impl PublisherFencing {
         }
     }
 
+    /// The latest connection that was recorded for `client_id`.
+    pub(crate) fn latest(&self, client_id: &ByteString) -> Option<Attachment> {
+        self.last.get(client_id).map(|latest| latest.session)
+    }
+
     /// The fields, in snapshot order.
     pub(super) fn parts(
         &self,

@@ -64,6 +64,8 @@ pub(super) struct SharedSubscriptions {
     groups: Groups,
     /// The rules of the members that may not read every topic.
     read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    /// The members whose sessions end with their connections, from feature level 7 on.
+    pub(super) clean_members: SharedMap<Incarnation, ()>,
     pub(super) queues: GroupQueues,
     /// Whether the shard has reached [`FeatureLevel::QOS0_FOR_ALL_QUEUES`].
     pub(super) queues_for_qos0_groups: bool,
@@ -82,6 +84,7 @@ impl SharedSubscriptions {
         SharedSubscriptions {
             groups,
             read_rules,
+            clean_members: SharedMap::new(),
             queues: GroupQueues::default(),
             queues_for_qos0_groups: false,
             routes,
@@ -132,7 +135,7 @@ impl SharedSubscriptions {
 
     /// Whether the queue of `group` serves members with QoS 0, because it has no others. Beside a member that
     /// acknowledges its messages, they get only new ones, so that they cannot lose its backlog.
-    fn is_qos0_group(&self, group: &TopicFilter) -> bool {
+    pub(super) fn is_qos0_group(&self, group: &TopicFilter) -> bool {
         let has_only_qos0 = |group: &Group| !group.clients().iter().any(GroupMember::queues);
         self.queues_for_qos0_groups && self.groups.groups.get(group).is_some_and(has_only_qos0)
     }
@@ -140,6 +143,12 @@ impl SharedSubscriptions {
     /// Whether `message`, which is `None` if it is sealed, is queued for the members of `group` with QoS 0.
     fn queues_qos0(&self, group: &TopicFilter, message: Option<&Message>) -> bool {
         message.is_none_or(Message::queues_qos0) && self.is_qos0_group(group)
+    }
+
+    /// Whether a member of `group` has a durable session, and subscribes with QoS 1 or 2.
+    pub(super) fn is_durable(&self, group: &TopicFilter) -> bool {
+        let is_durable = |it: &GroupMember| it.queues() && !self.clean_members.contains_key(&it.session);
+        self.groups.groups.get(group).is_some_and(|group| group.clients().iter().any(is_durable))
     }
 
     /// Whether any group matches `topic`.
@@ -243,6 +252,9 @@ impl SharedSubscriptions {
         }
         assert_eq!(self.groups.members(), members, "members of shared subscriptions");
         assert_eq!(self.routes.len(), self.groups.filters().count(), "routes of shared subscriptions");
+        let has_sessions =
+            self.clean_members.iter().all(|(session, ())| participants.get(*session).is_some());
+        assert!(has_sessions, "the mark of a clean member outlived its session");
     }
 }
 

@@ -21,6 +21,7 @@ use super::{
     Owner, Producer, Publish, QueueLimits, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
 };
 use crate::auth::{Action, Permissions, Rule};
+use crate::base::backlog_policy::Overflow;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{
     self,
@@ -224,6 +225,12 @@ fn op_and_verdict_encodings_are_stable() {
         "Verdict",
         &[("QueueFull", Verdict::QueueFull), ("PartlyFenced", Verdict::PartlyFenced(vec![session]))],
     );
+    check_golden_nested("Verdict", &[("BehindRefusal", Verdict::BehindRefusal)]);
+    check_golden_nested(
+        "PeerOp",
+        &[("CleanMember", PeerOp::CleanMember { incarnation: session.incarnation })],
+    );
+    check_golden_nested("Overflow", &[("RefuseIfAllFull", Overflow::RefuseIfAllFull)]);
     check_golden_nested::<Slot>("Slot", &[]);
     check_golden_nested::<CachedResponse>("Answered", &[]);
 }

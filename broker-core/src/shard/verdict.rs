@@ -94,7 +94,7 @@ pub enum Verdict {
     },
     /// The result of an administrator's operation.
     Admin(AdminVerdict),
-    /// A subscriber's queue is full, and the policy is to refuse the message.
+    /// A subscriber's queue is full. The message was refused.
     QueueFull,
     /// An `Op::ProgressBatch` was applied, except for these connections, which are fenced.
     PartlyFenced(Vec<Attachment>),
@@ -121,6 +121,8 @@ pub enum Verdict {
         /// Whether the gateway needs no further request.
         is_last: bool,
     },
+    /// The message was refused, because it could overtake an earlier one that a full queue has refused.
+    BehindRefusal,
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.
@@ -233,5 +235,11 @@ pub enum Effect {
         offset: Offset,
         /// The message.
         message: Rc<Message>,
+    },
+    /// A full queue has refused a publish.
+    #[non_exhaustive]
+    Refused {
+        /// The client identifier or the shared subscription that owns the queue.
+        queue: ByteString,
     },
 }

@@ -4,6 +4,7 @@ mod budget;
 mod check;
 mod expiry;
 mod new_leader;
+mod refusals;
 
 use crate::backup::salvage::rescue;
 use broker_core::Broker as _;
@@ -106,6 +107,7 @@ fn policy_decides_about_a_full_queue_while_disk_space_is_low() {
                 |event: &Event| matches!(event, Event::Dropped { .. } | Event::BacklogDropped { .. });
             assert_eq!(bed.has_event(is_drop), overflow != Overflow::Refuse);
             bed.set_free_space(1 << 32);
+            let sensor = bed.connect("sensor", true);
             publish_readings(&mut bed, sensor, 61..62);
             bed.check();
             assert_eq!(logged(&mut bed), kept.map(readings).concat(), "{overflow:?}");

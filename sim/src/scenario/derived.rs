@@ -6,7 +6,7 @@ use super::{NodeSpec, Scenario, Threshold};
 use broker_core::ids::NodeId;
 use broker_core::internal::annotation::MessageOptions;
 use broker_core::internal::architecture::ownership::FoundingKey;
-use broker_core::internal::backlog::{BacklogOptions, Overflow};
+use broker_core::internal::backlog::BacklogOptions;
 use broker_core::limits::Limits;
 use broker_core::membership::Placement;
 use broker_core::wal::WalOptions;
@@ -58,13 +58,13 @@ impl Scenario {
     }
 
     /// The node's settings for storing queued messages on disk. As in a configuration file, the default queue
-    /// limits apply only when disk space is low, but limits that differ from the defaults always apply.
+    /// limits apply only when disk space is low, but lowered limits always apply.
     #[doc(hidden)]
     pub fn backlog_options(&self, node: &NodeSpec) -> BacklogOptions {
         let mut options =
             BacklogOptions::new(node.segment_bytes, u16::try_from(self.shards()).unwrap_or(u16::MAX));
         let queue_limits = |limits: &Limits| (limits.queue_messages_max, limits.queue_bytes_max);
-        options.policy.is_unlimited = queue_limits(&node.limits) == queue_limits(&Limits::default());
+        options.policy.is_unlimited = BacklogOptions::is_unlimited_by_default(&node.limits);
         // By default, a queue is limited to the size of 16 WAL segments, and only while less than that much
         // disk space is free. Use the same policy if the scenario has a small disk and sets a queue limit of
         // 16 of its own WAL segments.
@@ -85,11 +85,7 @@ impl Scenario {
             (options.policy.is_unlimited, options.margin_bytes) =
                 (true, options.margin_bytes.min(bytes.into()));
         }
-        if self.has_option_at(node.node, BrokerOption::RefuseWhenFull) {
-            options.policy.overflow = Overflow::Refuse;
-        } else if self.has_option_at(node.node, BrokerOption::DropOldest) {
-            options.policy.overflow = Overflow::DropOldest;
-        }
+        options.policy.overflow = self.overflow(node.node);
         options.memory_budget_bytes =
             self.threshold(Threshold::BacklogMemoryBytes).map_or(u64::MAX, u64::from);
         options

@@ -5,6 +5,7 @@ use broker_core::RoutingPolicy;
 use broker_core::auth::ClientIds;
 use broker_core::extension::{Extension, RoutingOptions};
 use broker_core::ids::NodeId;
+use broker_core::internal::backlog::Overflow;
 use broker_core::internal::latency_budget::BUDGET_MS_MAX;
 use broker_core::time::Duration;
 use sans_io_sim::Rng;
@@ -37,6 +38,8 @@ pub enum BrokerOption {
     Placement(Extension),
     /// `routing.link_costs`, with values that the seed selects.
     LinkCosts,
+    /// `backlog.when_full = "drop_newest"`.
+    DropNewest,
 }
 
 impl Scenario {
@@ -66,6 +69,25 @@ impl Scenario {
     #[doc(hidden)]
     pub fn has_option_at(&self, node: NodeId, option: BrokerOption) -> bool {
         self.has_option(option) && self.site_of(node) == 0
+    }
+
+    /// The value of `backlog.when_full` at `node`.
+    #[doc(hidden)]
+    pub fn overflow(&self, node: NodeId) -> Overflow {
+        let values = [
+            (BrokerOption::RefuseWhenFull, Overflow::Refuse),
+            (BrokerOption::DropOldest, Overflow::DropOldest),
+            (BrokerOption::DropNewest, Overflow::DropNewest),
+        ];
+        let value = values.into_iter().find(|(option, _)| self.has_option_at(node, *option));
+        value.map(|(_, overflow)| overflow).unwrap_or_default()
+    }
+
+    /// Whether a full queue can refuse a publish at any node.
+    #[doc(hidden)]
+    pub fn refuses_when_full(&self) -> bool {
+        let mut values = self.topology.nodes.iter().map(|spec| self.overflow(spec.node));
+        values.any(|overflow| matches!(overflow, Overflow::Refuse | Overflow::RefuseIfAllFull))
     }
 
     /// The latency budget of the nodes of the first site.

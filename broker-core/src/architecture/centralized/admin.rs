@@ -72,6 +72,10 @@ impl AdminBackend for Centralized {
                 self.admin.responses.push((number, Ok(Response::Chunk(chunk))));
                 return Ok(());
             }
+            Request::Shard(_, Op::Report(mut message)) => {
+                self.mark_clean_subscriber(&mut message, gateway);
+                Op::Report(message)
+            }
             Request::Shard(_, op) => op,
         };
         if op.level() > self.max_level {

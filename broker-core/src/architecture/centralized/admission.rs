@@ -2,6 +2,7 @@
 //! data are refused; all others are served.
 
 use super::{Centralized, SubscribeTarget, Ticket};
+use crate::architecture::SHARD;
 use crate::architecture::disk_quota::{ENTRY_BYTES, deletes_retained};
 use crate::base::ids::{ConnId, Incarnation, PacketId};
 use crate::codec::ReasonCode;
@@ -14,6 +15,7 @@ use crate::message::{Message, is_node};
 use crate::replication::{Committed, Receipt};
 use crate::shard::{Attach, Attachment};
 use crate::topic::TopicFilter;
+use std::rc::Rc;
 
 /// Why a valid publish is refused.
 pub(in crate::architecture) struct PublishRefusal {
@@ -52,6 +54,16 @@ impl Centralized {
         }
         (self.disk_quota.admits_forwarded(bytes, pending) && gateway.conns.is_peer(conn))
             || self.has_space_for(message.size(), gateway)
+    }
+
+    /// Records in `message` that a clean session takes it, if full queues would otherwise refuse it.
+    pub(super) fn mark_clean_subscriber(&self, message: &mut Rc<Message>, gateway: &mut Gateway) {
+        if self.state.may_refuse_untaken()
+            && !is_node(&message.publisher)
+            && gateway.has_clean_subscriber(SHARD, message)
+        {
+            Rc::make_mut(message).mark_clean_subscriber();
+        }
     }
 
     /// Whether there is disk space for a client's entry with `bytes` of data.

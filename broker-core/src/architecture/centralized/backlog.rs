@@ -64,7 +64,8 @@ impl Centralized {
 
         let headroom = self.backlog_gauge.headroom(free_bytes);
         if self.max_level >= FeatureLevel::MESSAGE_SEGMENTS
-            && let Some(policy) = files.next_policy(SHARD, Term::default(), segments, headroom)
+            && let Some(policy) =
+                files.next_policy(SHARD, Term::default(), segments, headroom, self.max_level)
         {
             files.on_policy_proposed(SHARD, Term::default(), policy);
             self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);

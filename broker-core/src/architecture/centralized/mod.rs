@@ -427,6 +427,7 @@ impl Centralized {
             gateway.add_uncommitted(conn);
             let mut message = message;
             Rc::make_mut(&mut message).make_owned();
+            self.mark_clean_subscriber(&mut message, gateway);
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
         } else if gateway.conns.has_uncommitted(conn) {

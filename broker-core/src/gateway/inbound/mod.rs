@@ -36,6 +36,8 @@ use bytestring::ByteString;
 /// How long a resumed MQTT 3.1.1 connection stays open after a full queue has refused its publish.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 
+const RESEND_IN_ORDER: &str = "publishes are accepted again; reconnect to resend unanswered ones in order";
+
 /// The reason codes of a response.
 #[derive(Debug)]
 pub enum Answer {
@@ -240,10 +242,7 @@ impl Gateway {
         match client.connected().order.take_close() {
             Some(CloseCause::Disconnect(disconnect)) => self.on_disconnect(id, &disconnect),
             Some(CloseCause::Lost) => self.remove_lost(id),
-            Some(CloseCause::Resend) => {
-                let why = "publishes are accepted again; reconnect to resend unanswered ones in order";
-                self.close_unavailable(id, why);
-            }
+            Some(CloseCause::Resend) => self.close_unavailable(id, RESEND_IN_ORDER),
             Some(CloseCause::Refuse(reason, why)) => self.refuse_to_serve(id, reason, why),
             Some(CloseCause::Redirect(server)) => self.close_redirected(id, server.map(|server| *server)),
             None => {}
@@ -292,6 +291,9 @@ impl Gateway {
     pub(crate) fn on_queue_full(&mut self, conn: ConnId) {
         self.limit_reached("queue_messages_max or queue_bytes_max", conn);
         if self.conns.can_refuse_in_ack(conn) {
+            if let Some(connected) = self.conns.connected_mut(conn).filter(|connected| !connected.durable) {
+                connected.cold.has_met_full_queue = true;
+            }
             return;
         }
         let may_linger = self.is_open(conn) && self.conns.get(conn).is_some_and(|conn| conn.is_client());
@@ -302,6 +304,16 @@ impl Gateway {
                 self.shared.turn.timers.set(TimerKind::Linger(conn), self.shared.turn.now + LINGER_TIME);
             }
             None => self.close_for_full_queue(conn),
+        }
+    }
+
+    /// Handles a publish that could have overtaken one that a full queue has refused. A durable session may still
+    /// resend that one, so it must reconnect. For other clients this is one more refusal.
+    pub(crate) fn on_behind_refusal(&mut self, conn: ConnId) {
+        if self.conns.can_refuse_in_ack(conn) && self.conns.connected(conn).is_some_and(|it| it.durable) {
+            self.close_unavailable(conn, RESEND_IN_ORDER);
+        } else {
+            self.on_queue_full(conn);
         }
     }
 

@@ -155,6 +155,9 @@ impl Client<'_> {
             let client_id = self.connected().client_id.clone();
             self.event(Event::OriginTimeIgnored { client_id });
         }
+        if acknowledged.is_some() && (message.retain || self.connected().cold.has_met_full_queue) {
+            self.mark_for_refusal(&mut message);
+        }
         let message = Rc::new(message);
         probe!(Probe::PublishAccepted { conn: id, payload: message.payload.clone() });
         let is_peer = self.conn.is_peer;
@@ -186,6 +189,18 @@ impl Client<'_> {
         };
         self.shared.intents.push(intent);
         Ok(())
+    }
+
+    /// Tells the shard how the publisher of `message` would react to a refusal.
+    fn mark_for_refusal(&mut self, message: &mut Message) {
+        if self.conn.is_peer || self.shared.turn.annotator.level < FeatureLevel::LOSSLESS_QUEUES {
+            return;
+        }
+        if self.connected().version == Version::V3 {
+            message.mark_no_reason_code();
+        } else if self.connected().cold.has_met_full_queue {
+            message.mark_never_resent();
+        }
     }
 
     /// The topic of a PUBLISH, by name or by alias.

@@ -12,6 +12,7 @@ pub(crate) mod segments;
 mod tests;
 
 use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Offset, Position};
 use crate::message::Message;
 use crate::wal::message_files::SegmentId;
@@ -43,6 +44,19 @@ pub enum BacklogOp {
     ForgoGroupQueues,
     /// Drops the expired messages in these parts of queues, unless they may have been sent.
     DropExpired(Vec<QueueRange>),
+}
+
+impl BacklogOp {
+    /// The feature level required to apply this operation.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self {
+            BacklogOp::SetPolicy(policy) => policy.level(),
+            BacklogOp::Compact(..) => FeatureLevel::MESSAGE_SEGMENTS,
+            BacklogOp::SetFullSessions(_) => FeatureLevel::DISK_BUDGET,
+            BacklogOp::ForgoGroupQueues => FeatureLevel::GROUP_QUEUES,
+            BacklogOp::DropExpired(_) => FeatureLevel::EAGER_EXPIRY,
+        }
+    }
 }
 
 /// The positions `from..to` of a session's queue.

@@ -4,7 +4,6 @@ use crate::base::backlog_policy::Overflow;
 use crate::base::ids::Incarnation;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
-use crate::message::{Message, is_node};
 use crate::shard::entry::QueueLimits;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::{Participant, Participants};
@@ -49,27 +48,16 @@ pub(in crate::shard) fn limits_unless_full(
     limits(messages, configured)
 }
 
-/// Whether a publish must be refused because a recipient's queue is full and the policy is `Refuse`. A
-/// message from a federated peer is never refused, because that peer has already acknowledged it to the
-/// publisher.
-pub(in crate::shard) fn refuses(
-    message: &Message,
-    participants: &Participants,
+/// Whether a queue with `count` messages of `bytes` in total has no space for a message of `size`.
+pub(in crate::shard) fn is_full(
+    (count, bytes): (u64, u64),
+    size: u64,
+    limits: &QueueLimits,
     messages: &MessageStore,
-    configured: &QueueLimits,
 ) -> bool {
-    if !has_policy(messages, Overflow::Refuse) || is_node(&message.publisher) {
-        return false;
-    }
-    participants
-        .recipients(message)
-        .iter()
-        .filter(|it| it.qos > QoS::AtMostOnce && !participants.is_archive(it))
-        .any(|recipient| {
-            let limits = limits_of(recipient.session, participants, messages, configured);
-            let (count, bytes) = participants.by_session()[&recipient.session].queue.backlog();
-            count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max
-        })
+    // A message above the byte limit would otherwise be refused however often its publisher resends it.
+    let takes_any_size = || count == 0 && has_policy(messages, Overflow::RefuseIfAllFull);
+    count >= limits.queue_messages_max.into() || (bytes + size > limits.queue_bytes_max && !takes_any_size())
 }
 
 /// Drops the oldest messages of a full queue, if the policy says so, until a message of `size` can be

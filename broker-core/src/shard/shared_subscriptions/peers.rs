@@ -84,6 +84,24 @@ impl SharedSubscriptions {
         target.recipient(&nodes, turn, message)
     }
 
+    /// The client that would get a logged message in a shard without group queues. `None` if the message may
+    /// go to a peer.
+    pub(in crate::shard) fn next_local_recipient(
+        &self,
+        target: &Target,
+        message: &Message,
+        participants: &Participants,
+    ) -> Option<Recipient> {
+        let nodes = self.best_nodes(target, message, participants);
+        if nodes.is_some_and(|nodes| nodes.iter().any(Option::is_some)) {
+            return None;
+        }
+        let group = self.groups.groups.get(&target.group)?;
+        let may_read = |session| self.may_read(session, &message.topic);
+        let index = group.next_client(may_read, |session| participants.is_connected(session))?;
+        Some(group.clients()[index].recipient(message, &target.group))
+    }
+
     /// Chooses the peer or the client for a message that is not logged.
     pub(in crate::shard) fn pick_unlogged(
         &self,

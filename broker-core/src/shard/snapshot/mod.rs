@@ -59,6 +59,7 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (WITH_RETIRED, FeatureLevel::RETIRED_QUEUES),
     (WITH_SUSPENSIONS, FeatureLevel::SUSPENSIONS),
     (WITH_GAPS, FeatureLevel::RECORDING),
+    (WITH_REFUSALS, FeatureLevel::LOSSLESS_QUEUES),
 ]);
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`].
@@ -82,6 +83,9 @@ pub(super) const WITH_SUSPENSIONS: u8 = 26;
 
 /// The format version of a snapshot that also has [`SnapshotExtension::gaps`].
 pub(super) const WITH_GAPS: u8 = 27;
+
+/// The format version of a snapshot that also has the fields from [`SnapshotExtension::refused`] on.
+pub(super) const WITH_REFUSALS: u8 = 28;
 
 /// The part of a snapshot that is present at every feature level.
 #[cfg_attr(test, derive(Debug, Serialize))]
@@ -156,6 +160,12 @@ pub(super) struct SnapshotExtension {
     /// The dropped messages of which recording sessions have not been told.
     #[serde(skip)]
     pub(super) gaps: SharedMap<Incarnation, UnreportedGap>,
+    /// The connections whose publishes a full queue has refused lately.
+    #[serde(skip)]
+    pub(super) refused: PublisherFencing,
+    /// The members of shared subscriptions that have clean sessions.
+    #[serde(skip)]
+    pub(super) clean_members: SharedMap<Incarnation, ()>,
 }
 
 /// An error restoring a shard snapshot.
@@ -243,6 +253,10 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     }
     if version >= WITH_GAPS {
         extension.gaps = reader.map().await?;
+    }
+    if version >= WITH_REFUSALS {
+        extension.refused = PublisherFencing::from_parts(reader.map().await?, reader.queue().await?);
+        extension.clean_members = reader.map().await?;
     }
     if has_backlog {
         base.log.read_backlog(base.shard, extension.level, reader).await?;

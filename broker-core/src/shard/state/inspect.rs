@@ -29,6 +29,7 @@ impl ShardState {
             messages,
             participants,
             publishers,
+            refused,
             shared,
             hubs,
             retained,
@@ -54,6 +55,7 @@ impl ShardState {
             .or_else(|| differ("hubs", hubs, &other.topics.hubs))
             .or_else(|| differ("messages", messages, &other.topics.messages))
             .or_else(|| differ("publishers", publishers, &other.topics.publishers))
+            .or_else(|| differ("refused", refused, &other.topics.refused))
             .or_else(|| differ("streams", streams, &other.streams))
             .or_else(|| differ("outboxes", outboxes, &other.outboxes))
             .or_else(|| differ("admin", admin, &other.admin))

@@ -11,6 +11,7 @@
 //! other shards go into an outbox, and those for this shard are applied within the same entry.
 
 mod admin;
+mod admission;
 mod backlog;
 mod context;
 mod downtime;

@@ -24,7 +24,7 @@ use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
 use crate::shard::snapshot::{
-    self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_GAPS, WITH_RETIRED, WITH_SUSPENSIONS,
+    self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_GAPS, WITH_REFUSALS, WITH_RETIRED, WITH_SUSPENSIONS,
     WITH_UNLOGGED_IDS,
 };
 use bytes::Bytes;
@@ -55,6 +55,7 @@ impl ShardState {
             messages,
             participants,
             publishers,
+            refused,
             shared,
             hubs,
             retained,
@@ -65,7 +66,9 @@ impl ShardState {
         } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
         let has_read_rules = level >= FeatureLevel::READ_RULES;
-        let version = if !participants.recordings.gaps.is_empty() {
+        let version = if level >= FeatureLevel::LOSSLESS_QUEUES {
+            WITH_REFUSALS
+        } else if !participants.recordings.gaps.is_empty() {
             WITH_GAPS
         } else if level >= FeatureLevel::SUSPENSIONS {
             WITH_SUSPENSIONS
@@ -146,6 +149,12 @@ impl ShardState {
         if version >= WITH_GAPS {
             encoder.map(&participants.recordings.gaps);
         }
+        if version >= WITH_REFUSALS {
+            let (latest, expiry_queue) = refused.parts();
+            encoder.map(latest);
+            encoder.queue(expiry_queue);
+            encoder.map(&shared.clean_members);
+        }
         encoder.backlog(messages, level, includes_unwritten);
         encoder
     }
@@ -214,6 +223,7 @@ impl ShardState {
             messages: base.log,
             recipient_buffer: Vec::new(),
             publishers: base.publishers,
+            refused: extension.refused,
             shared: SharedSubscriptions::new(base.groups, extension.read_rules)
                 .with_peers(&participants)
                 .with_queues(extension.group_queues, extension.level),
@@ -224,6 +234,7 @@ impl ShardState {
             cursors: extension.cursors,
         };
         topics.retained.replaced = extension.replaced;
+        topics.shared.clean_members = extension.clean_members;
         if !topics.has_queues_of_readers() {
             return Err(SnapshotError::Malformed);
         }

@@ -432,11 +432,15 @@ impl SessionLifecycle<'_> {
         marker!(SubscriptionAdded);
         record.consuming = already_bound.union(shards);
         let (attachment, bind) = (record.attachment(), record.bind());
+        let is_clean = !record.durable && self.router.context.level >= FeatureLevel::LOSSLESS_QUEUES;
         for shard in shards.iter() {
             // Send `Bind` and `ReadRules` before `Route`: a shard ignores the route of an unknown session,
             // and lets a group member without rules read every topic.
             if !already_bound.contains(shard) {
                 self.router.send(shard, bind.clone());
+                if is_clean {
+                    self.router.send(shard, PeerOp::CleanMember { incarnation: session });
+                }
                 if let Some(rules) = self.router.topics.shared.read_rules().get(&session).cloned() {
                     self.router.send(shard, PeerOp::ReadRules { incarnation: session, rules: Some(rules) });
                 }

@@ -41,6 +41,8 @@ pub(super) struct Topics {
     pub(super) messages: MessageStore,
     pub(super) participants: Participants,
     pub(super) publishers: PublisherFencing,
+    /// The connection of each client and topic whose publish a full queue has refused lately.
+    pub(super) refused: PublisherFencing,
     pub(super) shared: SharedSubscriptions,
     pub(super) hubs: HubQueues,
     pub(super) retained: RetainedMessages,
@@ -57,6 +59,7 @@ impl Topics {
             messages: MessageStore::default(),
             participants: Participants::new(),
             publishers: PublisherFencing::default(),
+            refused: PublisherFencing::default(),
             shared: SharedSubscriptions::new(Groups::default(), SharedMap::new()),
             hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),
             retained: RetainedMessages::new(),
@@ -93,16 +96,24 @@ impl Topics {
             inbound.iter().for_each(|id| self.participants.add_inbound(*session, &message.publisher, *id));
             return Verdict::Accepted { matched: true };
         }
-        if self.drop_if_retained_full(message, &context.limits, effects) {
+        // A publisher that cannot be told of the limit would lose its message, so that is delivered without
+        // being retained. A bridge's copy of an old retained message is no new message.
+        let is_retained_full = self.is_retained_full(message, &context.limits);
+        if is_retained_full
+            && (context.level < FeatureLevel::LOSSLESS_QUEUES
+                || message.gets_reason_code()
+                || message.is_copy())
+        {
+            effects.push(not_retained(message));
             return Verdict::RetainedFull;
         }
-        // Nobody would resend an upgraded message, so only the full queue loses it.
-        if (overflow::refuses(message, &self.participants, &self.messages, &context.limits)
-            || self.shared.refuses(message, &self.participants, &self.messages, &context.limits))
-            && !(message.is_upgraded() && context.level >= FeatureLevel::MESSAGE_MARKS)
-        {
-            return Verdict::QueueFull;
+        if let Some(refusal) = self.refuse_publish(*session, message, context, effects) {
+            return refusal;
         }
+        let unretained =
+            is_retained_full.then(|| Rc::new(Message { retain: false, ..Message::clone(message) }));
+        effects.extend(unretained.iter().map(not_retained));
+        let message = unretained.as_ref().unwrap_or(message);
         // Only an accepted message takes its identifier, because the client reuses a refused one at once.
         if let Some(id) = inbound {
             self.participants.add_inbound(*session, &message.publisher, *id);
@@ -110,8 +121,8 @@ impl Topics {
         Verdict::Accepted { matched: self.fan_out(message, unlogged_id, context, effects) }
     }
 
-    /// Publishes a node's `$SYS` message. It has no session, so it is never fenced, and the node's
-    /// request stream deduplicates it.
+    /// Publishes a node's `$SYS` message, a dead letter or an administrator's message. It has no session, so it
+    /// is never fenced, and the node's request stream deduplicates it.
     pub(super) fn publish_sys(
         &mut self,
         message: &Rc<Message>,
@@ -119,12 +130,17 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> Verdict {
         let earlier = effects.len();
-        if self.drop_if_retained_full(message, &context.limits, effects) {
+        if self.is_retained_full(message, &context.limits) {
             // A refused dead letter is not lost: its message stays in the bridge's queue.
-            if message.topic.is_dead_letter() {
-                effects.truncate(earlier);
-            }
+            effects.extend((!message.topic.is_dead_letter()).then(|| not_retained(message)));
             return Verdict::RetainedFull;
+        }
+        if context.level >= FeatureLevel::LOSSLESS_QUEUES
+            && !message.topic.is_reserved()
+            && let Some(queue) = self.refusing_queue(message, context)
+        {
+            effects.push(Effect::Refused { queue });
+            return Verdict::QueueFull;
         }
         let matched = self.fan_out(message, None, context, effects);
         // Report a dropped dead letter as unmatched. After a match its stored copy is deleted, which would
@@ -279,6 +295,7 @@ impl Topics {
                 self.shared.set_read_rules(*incarnation, rules.as_ref());
                 self.dispatcher(&context.limits, effects).on_read_rules(*incarnation);
             }
+            PeerOp::CleanMember { incarnation } => _ = self.shared.clean_members.insert(*incarnation, ()),
         }
     }
 
@@ -373,6 +390,7 @@ impl Topics {
             self.participants.add_tombstone(session, context.time, &mut context.deadlines);
         }
         self.shared.set_read_rules(session, None);
+        self.shared.clean_members.remove(&session);
         let Some(mut participant) = self.participants.remove(session) else { return };
         self.stuck.remove(&session);
         self.cursors.remove(Reader::Session(session));
@@ -427,30 +445,16 @@ impl Topics {
             message.retain && self.retained.would_overflow(&message, &self.messages, &context.limits);
         message.retain &= !is_full;
         let message = Rc::new(message);
-        if is_full {
-            let reason = DropReason::RetainedFull;
-            effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
-        }
+        effects.extend(is_full.then(|| not_retained(&message)));
         if message.retain && message.payload.is_empty() && context.level >= FeatureLevel::MESSAGE_MARKS {
             self.retained.date_deletion_by_will(&message, context.time, &self.messages);
         }
         self.fan_out(&message, None, context, effects);
     }
 
-    /// Records a drop and returns true if `message` is to be retained and exceeds the limits.
-    fn drop_if_retained_full(
-        &self,
-        message: &Rc<Message>,
-        limits: &QueueLimits,
-        effects: &mut Vec<Effect>,
-    ) -> bool {
-        let is_full =
-            is_to_be_retained(message) && self.retained.would_overflow(message, &self.messages, limits);
-        if is_full {
-            let reason = DropReason::RetainedFull;
-            effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
-        }
-        is_full
+    /// Whether `message` is to be retained, and exceeds the limits.
+    fn is_retained_full(&self, message: &Message, limits: &QueueLimits) -> bool {
+        is_to_be_retained(message) && self.retained.would_overflow(message, &self.messages, limits)
     }
 
     /// Retains, queues and delivers a message. Returns whether it matched a session or was queued
@@ -668,4 +672,9 @@ impl Topics {
 /// only serves members with Retain As Published.
 fn is_to_be_retained(message: &Message) -> bool {
     message.retain && Audience::of(message) != Audience::Group
+}
+
+/// Reports that the limits have kept `message` out of the retained messages.
+fn not_retained(message: &Rc<Message>) -> Effect {
+    Effect::Dropped { client_id: None, message: message.clone(), reason: DropReason::RetainedFull }
 }

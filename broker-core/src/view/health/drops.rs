@@ -1,4 +1,4 @@
-//! Counts the dropped messages that an operator must hear of.
+//! Counts the dropped and refused messages that an operator must hear of.
 //!
 //! A message is not counted if the drop was asked for: its publisher has set an expiry, the access rules
 //! withhold it from a subscriber, or it was never acknowledged.
@@ -22,7 +22,7 @@ pub struct QueueDrops {
     pub last_client: Option<ByteString>,
 }
 
-/// Why acknowledged messages were dropped.
+/// Why acknowledged messages were dropped, or publishes were refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[doc(hidden)]
 pub enum DropCause {
@@ -36,6 +36,8 @@ pub enum DropCause {
     PacketTooLarge,
     /// A message has exceeded the limits on retained messages.
     RetainedFull,
+    /// A full queue has refused a publish, so its publisher still has the message.
+    Refused,
 }
 
 /// The drops of a node, by cause.
@@ -51,6 +53,7 @@ impl Drops {
                 (client_id.as_ref(), 1, reason)
             }
             Event::BacklogDropped { client_id, count, reason } => (Some(client_id), *count, reason),
+            Event::PublishRefused { queue } => return self.add(DropCause::Refused, 1, Some(queue.clone())),
             _ => return,
         };
         // The archive repairs its gaps from another copy, or reports them itself.

@@ -83,7 +83,9 @@ impl HealthLog {
         const RESTORE: &str = "put back the latest data directory of the node if it still exists";
         const UPGRADE: &str = "upgrade the node to the version that the other members run";
         let (subject, kind, text) = match event {
-            Event::Dropped { .. } | Event::BacklogDropped { .. } => return self.drops.note(event),
+            Event::Dropped { .. } | Event::BacklogDropped { .. } | Event::PublishRefused { .. } => {
+                return self.drops.note(event);
+            }
             Event::StrangerRefused { peer, why } => {
                 (Subject::Peer(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }

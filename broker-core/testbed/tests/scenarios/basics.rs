@@ -174,7 +174,7 @@ fn a_session_expires_after_its_interval_and_a_crash_does_not_reset_it() {
 }
 
 #[test]
-fn a_full_window_waits_and_a_full_queue_drops() {
+fn a_full_window_waits_and_a_full_queue_refuses() {
     let mut harness =
         Harness::with_limits(Limits { inflight_max: 1, queue_messages_max: 2, ..Limits::default() });
     harness.connect_subscriber("sub", durable_for("s", 600), "t", QOS1);

@@ -55,6 +55,7 @@ fn records_count_drops_and_keep_the_cause_of_a_timeout() {
     diagnostics(&mut harness).record_activity(1, TABLE_BYTES_MAX);
     harness.connect_subscriber("logger", durable_for("logger", 600), "lab/#", QOS1);
     harness.drop_connection("logger");
+    harness.connect_subscriber("viewer", clean("viewer"), "lab/#", QOS0);
     harness.connect("probe", Connect { keep_alive_s: 10, ..clean("probe") });
     (1..=5).for_each(|number| harness.send("probe", publish("lab/a", "1", QOS1, number)));
     harness.advance(Duration::from_secs(5));

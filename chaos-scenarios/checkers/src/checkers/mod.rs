@@ -6,6 +6,7 @@
 //! `NoSilentDrop` reads the broker's drop reasons, `Converges` whether the run converged, and `Bounded` the
 //! configured limits.
 
+mod acknowledged_drops;
 mod acknowledgements;
 mod admin;
 mod backpressure;
@@ -241,6 +242,7 @@ pub const ALL: &[Checker] = &[
     timing::status::HARM_REPORTED,
     options::OPTIONS_APPLIED,
     messages::RECORDED,
+    acknowledged_drops::TAKEN_OR_REFUSED,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

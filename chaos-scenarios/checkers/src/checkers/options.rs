@@ -3,10 +3,10 @@
 
 use super::cases::{self, is_judged};
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
-use crate::model::{Conn, Model, Published, RecordIndex};
+use crate::model::{Conn, Model, POLICY_DELAY, Published, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::{DropReason, Event};
-use broker_core::time::{Duration, Instant};
+use broker_core::time::Instant;
 use sim::history::{Packet, Qos, What};
 use sim::scenario::BrokerOption;
 
@@ -37,9 +37,6 @@ pub(super) const OPTIONS_APPLIED: Checker = Checker {
         })
     },
 };
-
-/// The time within which a leader proposes its backlog policy.
-const POLICY_DELAY: Duration = Duration::from_secs(1);
 
 fn accepted_connect(model: &Model<'_>) -> Option<Violation> {
     model.conns.values().find_map(|conn| {

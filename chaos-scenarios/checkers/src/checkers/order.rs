@@ -27,7 +27,7 @@ use std::ops::Range;
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
 ///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
 ///   earlier copy, or the message has QoS 1 in a federated architecture.
-/// - With `backlog.when_full = "refuse"`, a resent message that a full queue may have refused.
+/// - Below feature level 7, a resent message that a full queue may have refused.
 /// - With `"drop_oldest"`, a resent QoS 1 message whose first copy a full queue may have dropped.
 /// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
 ///   delivery. The frames of those levels carry no Raft term, which is a documented limitation.
@@ -73,7 +73,12 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                 Some((other, later)) if message.tag.number < later.tag.number => {
                     let is_ordered = entirely_before(model, message, later)
                         || (first_sending_counts(model, life, delivery, message, later)
-                            && !super::causes::may_have_refused(model, message.first().place, other.place));
+                            && (model.has_lossless_queues(message.first().place)
+                                || !super::causes::may_have_refused(
+                                    model,
+                                    message.first().place,
+                                    other.place,
+                                )));
                     let may_be_dropped = || {
                         // The first copy expires before the later message is sent. Bridges run only in the
                         // simulator, where half of the age's margin of 2 s covers the rounding.

@@ -30,6 +30,7 @@ pub use connections::{Conn, TAKEN_OVER};
 pub use deliveries::{Copy, Delivery};
 pub(crate) use fault_timeline::Close;
 pub use fault_timeline::{Down, FaultTimeline, LATE_DETACH, SETTLING, Window};
+pub(crate) use options::POLICY_DELAY;
 pub use owed::{Missing, Owed};
 pub use publishes::{Published, Sending};
 pub use session_lifetimes::{Began, Expectation, Gone, SessionLifetime, seconds_between};
@@ -288,10 +289,12 @@ impl<'a> Model<'a> {
     }
 
     /// Whether `tag` has a recorded drop reason for `life`, other than the end of the session. That end
-    /// cannot explain why a message was missing earlier. A will message that cannot be retained is still delivered.
+    /// cannot explain why a message was missing earlier.
     pub(crate) fn was_dropped_while_alive(&self, life: &SessionLifetime<'_>, tag: Tag) -> bool {
         self.reasons(life.client_id, tag).any(|(_, reason)| match reason {
-            DropReason::RetainedFull => self.published.get(&tag).is_none_or(|it| it.will_of.is_none()),
+            DropReason::RetainedFull => {
+                self.published.get(&tag).is_none_or(|it| !self.is_delivered_unretained(it))
+            }
             reason => reason != DropReason::SessionEnded,
         })
     }

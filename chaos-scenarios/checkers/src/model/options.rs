@@ -2,7 +2,9 @@
 
 use super::{Conn, Model, Published, RecordIndex, Sub};
 use broker_core::FeatureLevel;
+use broker_core::ids::NodeId;
 use broker_core::internal::annotation::RECORDING_ID;
+use broker_core::time::Duration;
 use sim::history::{Qos, Tag};
 use sim::scenario::BrokerOption;
 use std::collections::BTreeSet;
@@ -12,6 +14,9 @@ const UPGRADES: FeatureLevel = FeatureLevel::new(5);
 
 /// The feature level from which a subscription can be recording.
 const RECORDING: FeatureLevel = FeatureLevel::new(6);
+
+/// The time within which a leader proposes its backlog policy.
+pub(crate) const POLICY_DELAY: Duration = Duration::from_secs(1);
 
 impl Sub<'_> {
     /// Whether the client has asked for a recording subscription.
@@ -24,6 +29,27 @@ impl Model<'_> {
     /// Whether all nodes surely support recording subscriptions at `place`.
     pub(crate) fn records_at(&self, place: RecordIndex) -> bool {
         self.supported_from(RECORDING).is_some_and(|from| from <= self.at(place))
+    }
+
+    /// Whether all nodes surely are at the feature level at which no publish is acknowledged and lost, at
+    /// `place`.
+    pub(crate) fn has_lossless_queues(&self, place: RecordIndex) -> bool {
+        let level = FeatureLevel::LOSSLESS_QUEUES;
+        // A leader logs the level's policy for full queues a moment after the cluster has reached the level.
+        let delay = if self.ground.is_cluster() { POLICY_DELAY } else { Duration::ZERO };
+        let is_new =
+            |(start, node): &(RecordIndex, NodeId)| self.ground.program(*node, self.at(*start)) >= level;
+        self.supported_from(level).is_some_and(|from| from + delay <= self.at(place))
+            && (self.ground.is_cluster() || self.ground.ups.iter().all(is_new))
+    }
+
+    /// Whether `message` must be delivered even if the limits keep it out of the retained messages. Only a
+    /// publisher that gets no acknowledgement can have been refused.
+    pub(crate) fn is_delivered_unretained(&self, message: &Published<'_>) -> bool {
+        message.will_of.is_some()
+            || (message.acknowledged.is_some()
+                && self.scenario.bridge_count() == 0
+                && self.has_lossless_queues(message.first().place))
     }
 
     /// Whether the node of `conn` must refuse `topic` for a control character or a Unicode noncharacter.

@@ -256,16 +256,9 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// Whether a queue limit was reported for a publisher that has no subscription, and so no queue.
+    /// Whether a full queue has refused a publish.
     pub(super) fn refused_for_full_queue(&self) -> bool {
-        let model = self.model;
-        model.scenario.has_option(BrokerOption::RefuseWhenFull)
-            && self.event(|event| {
-                let Event::LimitReached { limit, client_id: Some(client_id) } = event else { return false };
-                limit.starts_with("queue_")
-                    && model.published.values().any(|it| it.client_id == Some(client_id))
-                    && model.sessions().all(|(life, subs, _)| client_id != life.client_id || subs.is_empty())
-            })
+        self.event(|event| matches!(event, Event::PublishRefused { .. }))
     }
 
     /// Whether the full queue of a durable session dropped a message after its acknowledgement.

@@ -31,7 +31,8 @@ const BRIDGE_COMMANDS: [(&str, BridgeCommand); 5] = [
     ("discard", BridgeCommand::Discard),
 ];
 
-const BROKER_OPTIONS: [(&str, BrokerOption); 10] = [
+const BROKER_OPTIONS: [(&str, BrokerOption); 11] = [
+    ("drop-newest", BrokerOption::DropNewest),
     ("drop-oldest", BrokerOption::DropOldest),
     ("refuse-when-full", BrokerOption::RefuseWhenFull),
     ("upgrade-qos0", BrokerOption::UpgradeQos0),
@@ -189,18 +190,21 @@ pub(super) fn visit(
 
 /// Explains how `kind` contradicts an `earlier` fault or its client's settings, if it does.
 fn conflict(kind: &FaultKind, earlier: &[Fault], clients: &[ClientSpec]) -> Option<&'static str> {
-    use BrokerOption::{ClientIdPrefixes, DropOldest, RefuseWhenFull, UserNameAsClientId};
-    let option = match *kind {
+    use BrokerOption::{ClientIdPrefixes, DropNewest, DropOldest, RefuseWhenFull, UserNameAsClientId};
+    let rivals: &[BrokerOption] = match *kind {
         FaultKind::Mqtt31 { client } if clients.get(client.index())?.version == Version::V5 => {
             return Some("this fault has no effect on an MQTT 5.0 client; set its `version` to \"3.1.1\"");
         }
-        FaultKind::Configure { option: DropOldest } => RefuseWhenFull,
-        FaultKind::Configure { option: RefuseWhenFull } => DropOldest,
-        FaultKind::Configure { option: ClientIdPrefixes } => UserNameAsClientId,
-        FaultKind::Configure { option: UserNameAsClientId } => ClientIdPrefixes,
+        FaultKind::Configure { option: DropNewest } => &[DropOldest, RefuseWhenFull],
+        FaultKind::Configure { option: DropOldest } => &[DropNewest, RefuseWhenFull],
+        FaultKind::Configure { option: RefuseWhenFull } => &[DropNewest, DropOldest],
+        FaultKind::Configure { option: ClientIdPrefixes } => &[UserNameAsClientId],
+        FaultKind::Configure { option: UserNameAsClientId } => &[ClientIdPrefixes],
         _ => return None,
     };
-    let is_set = earlier.iter().any(|fault| fault.kind == FaultKind::Configure { option });
+    let is_set = earlier
+        .iter()
+        .any(|it| matches!(it.kind, FaultKind::Configure { option } if rivals.contains(&option)));
     is_set.then_some("a real node cannot combine this option with that of an earlier fault; remove one")
 }
 

@@ -9,7 +9,7 @@ use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::{Conn, Model, Published, RecordIndex};
 use sim::history::{Ack, Closer, ConnAck, Disconnect, Packet, Qos, What};
-use sim::scenario::{BrokerOption, FaultKind};
+use sim::scenario::FaultKind;
 
 /// The reason codes with which the broker refuses a valid CONNECT. MQTT 3.1.1 shows the last five as 0x88.
 const REFUSALS: [u8; 7] = [0x85, 0x87, 0x88, 0x89, 0x8B, 0x97, 0x9C];
@@ -174,7 +174,7 @@ fn exhausted_quota(model: &Model<'_>, message: &Published<'_>, index: RecordInde
             && is_near(at)
             && model.scenario.site_of(full) == model.scenario.site_of(node(message))
     });
-    let refuses_when_full = model.scenario.has_option(BrokerOption::RefuseWhenFull);
+    let refuses_when_full = model.scenario.refuses_when_full();
     allowance(&[
         (is_refusing, "the node was refusing that topic for a quota"),
         (fills_disk, "a small disk filled up"),

@@ -2,6 +2,7 @@
 
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
+use broker_core::internal::base::ids::is_archive;
 use broker_core::internal::bridge::{BridgeState, BridgeStatus};
 use broker_core::internal::message::node_of;
 use broker_core::time::Duration;
@@ -92,8 +93,9 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     // Each cause has its own alert, so that one cannot hide another.
     for drops in input.drops.iter().filter(|drops| drops.count > 0) {
         let (cause, text) = describe_drops(drops);
+        let alert = if drops.cause == DropCause::Refused { "publishes_refused" } else { "messages_dropped" };
         let about = cause.map_or_else(here, |cause| format!("node {own}, {cause}"));
-        add("messages_dropped", about, text, Duration::ZERO, Scope::Node);
+        add(alert, about, text, Duration::ZERO, Scope::Node);
     }
     let stuck: BTreeSet<&str> = input.stuck_sessions.iter().map(String::as_str).collect_btree();
     for client in stuck.into_iter().take(CLIENT_ALERTS_MAX) {
@@ -284,6 +286,15 @@ fn describe_drops(drops: &RecentDrops) -> (Option<&'static str>, String) {
             );
             return (Some("retained_full"), text);
         }
+        DropCause::Refused => {
+            let text = format!(
+                "publishes were refused, {} in the last minute, most recently because the queue of {} is full; \
+                 let that subscriber catch up, delete its session, or free some disk space",
+                drops.count,
+                owner.unwrap_or_default()
+            );
+            return (None, text);
+        }
     };
     let (count, owner) = (drops.count, owner.as_deref().unwrap_or("a node's clean sessions"));
     let text = format!(
@@ -333,6 +344,9 @@ fn leaderless_groups(health: &Health) -> Option<String> {
 
 /// The client or node that a queue belongs to.
 fn queue_owner(client: &str) -> String {
+    if is_archive(client) {
+        return "the archive".to_owned();
+    }
     if let Some(group) = client.strip_prefix("$share/") {
         return format!("shared subscription {}", quoted(group));
     }
@@ -427,6 +441,7 @@ mod tests {
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
             ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
             ("messages_dropped", RuleInput { drops: vec![drops(DropCause::QueueFull, 1)], ..healthy() }),
+            ("publishes_refused", RuleInput { drops: vec![drops(DropCause::Refused, 1)], ..healthy() }),
             ("session_stuck", RuleInput { stuck_sessions: vec!["a".to_owned(); 2], ..healthy() }),
             ("recorder_absent", RuleInput { absent_recorders: vec!["a".to_owned(); 2], ..healthy() }),
             ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..healthy() }),

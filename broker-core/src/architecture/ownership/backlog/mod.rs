@@ -123,7 +123,8 @@ impl Ownership {
         }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
             let (term, headroom) = (replica.serving_since()?, self.headroom(shard));
-            let policy = self.backlog.files.next_policy(shard, term, replica.state.segments(), headroom)?;
+            let (segments, level) = (replica.state.segments(), self.directory.level());
+            let policy = self.backlog.files.next_policy(shard, term, segments, headroom, level)?;
             Some((shard, term, policy))
         });
         let mut has_proposed = false;

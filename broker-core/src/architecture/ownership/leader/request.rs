@@ -280,6 +280,7 @@ impl ShardLeader {
             }
             Effect::Ended { client_id, why, .. } => cx.turn.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => cx.turn.event(Event::WillSent { client_id }),
+            Effect::Refused { queue } => cx.turn.event(Event::PublishRefused { queue }),
             // Nothing to do: every replica, including this one, logs dropped messages when it
             // applies the entry. Only a single-shard node needs the removed retained messages.
             Effect::Dropped { .. }

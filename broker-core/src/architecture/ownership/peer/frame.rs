@@ -36,6 +36,7 @@ const VERSIONS: Versions = Versions(&[
     (8, FeatureLevel::FOURTH),
     (9, FeatureLevel::FIFTH),
     (10, FeatureLevel::SIXTH),
+    (11, FeatureLevel::SEVENTH),
 ]);
 
 /// The leader stops adding messages to a frame for a gateway once they total this many bytes.
@@ -458,6 +459,7 @@ impl Frame {
             Frame::Drain { .. } | Frame::Drained { .. } => FeatureLevel::DRAINED_TRANSFERS,
             Frame::SessionQueryWithAge { .. } | Frame::Superseded { .. } => FeatureLevel::SESSION_QUERY_AGES,
             Frame::RecordedFilters { .. } => FeatureLevel::RECORDING,
+            Frame::Answer { verdict: Verdict::BehindRefusal, .. } => FeatureLevel::LOSSLESS_QUEUES,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
             _ => FeatureLevel::FIRST,

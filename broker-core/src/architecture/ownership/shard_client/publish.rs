@@ -181,6 +181,10 @@ impl ShardClient {
                 gateway.on_queue_full(conn);
                 ReasonCode::QuotaExceeded
             }
+            Verdict::BehindRefusal => {
+                gateway.on_behind_refusal(conn);
+                ReasonCode::QuotaExceeded
+            }
             // Another connection has taken the session over.
             _ => return self.evict(session, gateway),
         };

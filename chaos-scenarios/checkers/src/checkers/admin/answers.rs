@@ -1,6 +1,7 @@
 //! Checks when and how commands are answered.
 
 use crate::checkers::cases::is_judged;
+use crate::checkers::causes::may_refuse_operator;
 use crate::checkers::{Verdict, Violation};
 use crate::model::admin::AdminRequest;
 use crate::model::availability::{Availability, Scope, before, deadline};
@@ -47,6 +48,9 @@ fn failed(model: &Model<'_>, availability: &Availability, request: &AdminRequest
         AdminError::NotUpgraded if ground.is_cluster() => level().is_none_or(|level| level < ADMINISTRATION),
         AdminError::NotUpgraded => ground.program(request.node, at) < ADMINISTRATION,
         AdminError::RetainedFull => request.message().is_some_and(|it| it.retain && it.tag.is_some()),
+        AdminError::QueueFull => request
+            .message()
+            .is_some_and(|it| may_refuse_operator(model, it.topic, (request.submitted_at, at))),
         AdminError::DiskFull => ground.windows.iter().any(|window| {
             window.from <= at
                 && matches!(window.kind, FaultKind::DiskFull { .. } | FaultKind::SmallDisk { .. })

@@ -7,6 +7,7 @@ use crate::checkers::causes::may_have_refused;
 use crate::checkers::messages::have_equal_properties;
 use crate::model::{Published, RecordIndex, Sub};
 use broker_core::TopicName;
+use broker_core::event::DropReason;
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Packet, Publish, Qos, Tag, Version, What};
 use std::collections::BTreeMap;
@@ -100,12 +101,15 @@ fn wrong_options(
     let published = evidence.source.published.get(&tag).map(|message| (message.qos, message.retain));
     let (qos, retain) =
         published.or_else(|| evidence.sent_to_target.get(&tag).map(|it| (it.qos, it.retain)))?;
+    let mut drops = evidence.source.drops.get(&(None, tag)).into_iter().flatten();
+    let keeps_retain =
+        sub.options.retain_as_published && !drops.any(|(_, reason)| *reason == DropReason::RetainedFull);
     cases::judged("subscription options");
     if publish.qos != qos.min(granted) {
         Some("with another QoS than its subscription has")
     } else if publish.subscription_ids != sub.id.as_slice() {
         Some("with another Subscription Identifier")
-    } else if (publish.retain && !retain) || (!publish.retain && retain && sub.options.retain_as_published) {
+    } else if (publish.retain && !retain) || (!publish.retain && retain && keeps_retain) {
         Some("with another RETAIN flag")
     } else {
         None

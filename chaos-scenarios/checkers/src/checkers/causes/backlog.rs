@@ -14,7 +14,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{FeatureLevel, TopicFilter, TopicName};
 use sim::history::{Packet, Publish, Qos, Tag, What};
-use sim::scenario::{Architecture, BrokerOption, Threshold};
+use sim::scenario::{Architecture, Threshold};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -385,12 +385,14 @@ impl<'s> Queue<'s> {
                 && message.qos != Qos::AtMostOnce
                 && !lossy.iter().any(|sub| sub.matches(&message.topic))
             {
-                unqueued.extend(copies.drain(by_tag.get(tag).map_or(0, |count| copies.len().min(*count))..));
+                let may_refuse = (message.acknowledged.is_none() || message.sent.len() > 1)
+                    && model.scenario.refuses_when_full();
+                let delivered = by_tag.get(tag).map_or(0, |count| copies.len().min(*count));
+                unqueued.extend(copies.drain(delivered..).map(|index| (index, may_refuse)));
             }
         }
         // A refused message counts until it is answered, because the queue was too full to take it.
-        let may_refuse = model.scenario.has_option(BrokerOption::RefuseWhenFull);
-        for index in unqueued {
+        for (index, may_refuse) in unqueued {
             let copy = &mut self.copies[index];
             match may_refuse {
                 true => copy.routed_at.into_iter().for_each(|at| copy.release(at)),

@@ -532,15 +532,28 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                         || exchange.publish().is_some_and(|it| full_queues::may_refuse(cx, it, period))
                         || refuses_in_partition(cx, period)))
         };
-        list.iter().enumerate().filter(|(_, exchange)| may_be_refused(exchange)).any(|(index, exchange)| {
+        list.iter().enumerate().any(|(index, exchange)| {
             let Some(refused) = exchange.publish() else { return false };
+            // A full queue's refusal holds for the whole connection, and its answer may still have been pending.
+            let meets_full_queue = (exchange.is_refused() || exchange.response.is_none())
+                && self.conn.expiry_s().1 > 0
+                && full_queues::may_refuse(
+                    cx,
+                    refused,
+                    Period::new(cx.model.at(exchange.sent), self.period.until),
+                );
+            if !meets_full_queue && !may_be_refused(exchange) {
+                return false;
+            }
             // A client that reuses the packet identifier has received the refusal.
             let later = list[index + 1..].iter().filter_map(|later| Some((later.publish()?, later.response)));
-            later.take_while(|(publish, _)| publish.id != refused.id).any(|(publish, response)| {
-                response.is_none()
-                    && publish.qos != Qos::AtMostOnce
-                    && (blocks_all_topics || publish.topic == refused.topic)
-            })
+            later.take_while(|(publish, _)| meets_full_queue || publish.id != refused.id).any(
+                |(publish, response)| {
+                    response.is_none()
+                        && publish.qos != Qos::AtMostOnce
+                        && (blocks_all_topics || publish.topic == refused.topic)
+                },
+            )
         })
     }
 

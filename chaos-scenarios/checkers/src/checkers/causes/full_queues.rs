@@ -5,20 +5,26 @@ use super::conditions::Conditions;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::bridges::Bridges;
-use crate::model::{Model, RecordIndex};
+use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::event::{DropReason, Event};
 use broker_core::time::Instant;
 use broker_core::{TopicFilter, TopicName};
 use sim::history::{Packet, Publish, Qos, What};
 use sim::scenario::{BrokerOption, FaultKind};
 
+const QUOTA_EXCEEDED: u8 = 0x97;
+
 /// Whether the nodes refuse publishes for a full queue, and `publish` may have met one in `period`.
 pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Period) -> bool {
+    publish.qos != Qos::AtMostOnce && may_refuse_topic(cx, &publish.topic, period)
+}
+
+fn may_refuse_topic(cx: &Conditions<'_, '_>, topic: &str, period: Period) -> bool {
     let model = cx.model;
-    if publish.qos == Qos::AtMostOnce || !model.scenario.has_option(BrokerOption::RefuseWhenFull) {
+    let Ok(topic) = TopicName::parse(topic.into()) else { return false };
+    if !model.scenario.refuses_when_full() {
         return false;
     }
-    let Ok(topic) = TopicName::parse(publish.topic.clone()) else { return false };
     model.sessions().any(|(life, subs, _)| {
         let reliable = subs.iter().filter(|sub| sub.options.qos != Qos::AtMostOnce);
         reliable.filter(|sub| sub.matches(&topic) && model.at(sub.requested) <= period.until).any(|sub| {
@@ -32,6 +38,57 @@ pub(super) fn may_refuse(cx: &Conditions<'_, '_>, publish: &Publish, period: Per
             }
         })
     }) || (is_bridged(model, &topic) && may_be_full(cx, None, period))
+}
+
+/// Whether a full queue may have refused the operator's message on `topic` between these times.
+pub(in crate::checkers) fn may_refuse_operator(
+    model: &Model<'_>,
+    topic: &str,
+    (from, until): (Instant, Instant),
+) -> bool {
+    may_refuse_topic(&Conditions::new(model), topic, Period::new(from, until))
+}
+
+/// Whether a subscriber surely took the messages on `topic` in `period`, so that the default policy forbids their
+/// refusal. `sub` was in force throughout.
+pub(super) fn is_surely_taken(
+    cx: &Conditions<'_, '_>,
+    life: &SessionLifetime<'_>,
+    sub: &Sub<'_>,
+    topic: &TopicName,
+    period: Period,
+) -> bool {
+    let model = cx.model;
+    let mut conns = life.conns.iter().map(|it| &model.conns[it]);
+    let mut requests = model.subs_of(life.no).iter().filter(|other| other.filter == sub.filter);
+    let has_space = if conns.clone().all(|conn| conn.expiry_s().0 > 0) {
+        requests.all(|it| it.options.qos != Qos::AtMostOnce) && !may_be_full(cx, Some(life.client_id), period)
+    } else {
+        conns.all(|conn| conn.expiry_s().1 == 0) && !cx.is_disrupted(period)
+    };
+    has_space
+        && !sub.is_shared()
+        && !model.scenario.has_option(BrokerOption::RefuseWhenFull)
+        && model.may_always_read(life.client_id, topic)
+}
+
+/// Whether `publish` could have overtaken an earlier one on its connection that a full queue has refused.
+pub(super) fn follows_refusal(
+    cx: &Conditions<'_, '_>,
+    conn: &Conn<'_>,
+    publish: &Publish,
+    sent: RecordIndex,
+) -> bool {
+    let model = cx.model;
+    model.published.values().filter(|it| *it.topic.as_str() == *publish.topic).any(|earlier| {
+        let Some((answered, QUOTA_EXCEEDED)) = earlier.refused else { return false };
+        // A clean session's later publishes are exempt once its gateway knows of the refusal.
+        (sent < answered || conn.expiry_s().1 > 0)
+            && earlier.sent.iter().any(|sending| {
+                let period = Period::new(model.at(sending.place), model.at(answered));
+                sending.conn == conn.id && sending.place < sent && may_refuse(cx, publish, period)
+            })
+    })
 }
 
 /// Whether the queue of a bridge of the first site takes `topic`. That site is also judged on its own, with the
@@ -54,7 +111,7 @@ pub(in crate::checkers) fn may_have_refused(
     until: RecordIndex,
 ) -> bool {
     let What::Sent { packet: Packet::Publish(publish), .. } = &model.record(sent).what else { return false };
-    model.scenario.has_option(BrokerOption::RefuseWhenFull)
+    model.scenario.refuses_when_full()
         && may_refuse(&Conditions::new(model), publish, Period::new(model.at(sent), model.at(until)))
 }
 

@@ -163,7 +163,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         let (is_justified, why) = match code {
             0 => return None,
             NO_MATCHING_SUBSCRIBERS => {
-                let (life, sub) = self.sure_subscriber(conn, publish, places)?;
+                let (life, sub) = self.sure_subscriber(conn, publish, places, |_, _| true)?;
                 return Some(format!("'{}' was subscribed to '{}'", life.client_id, sub.options.filter));
             }
             IMPLEMENTATION_SPECIFIC_ERROR => (refuses_in_partition(cx, period), NO_PARTITION),
@@ -173,7 +173,9 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                 let is_retained = publish.retain && !publish.payload.is_empty();
                 let is_full = cx.lacks_disk_space_for(conn.node, period)
                     || ((publish.retain || !publish.dup) && cx.is_out_of_memory(conn.node, period))
-                    || full_queues::may_refuse(cx, publish, period)
+                    || (full_queues::may_refuse(cx, publish, period)
+                        && !self.is_taken(conn, publish, places))
+                    || full_queues::follows_refusal(cx, conn, publish, places.0)
                     || (is_retained && occupancy::retained_store_is_full(cx, &publish.topic, places));
                 (is_full, "no lack of disk space, memory or retained capacity justifies that")
             }
@@ -309,13 +311,29 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         false
     }
 
-    /// A subscription that matches `publish`, and was certainly active from the PUBLISH until its
+    /// Whether a queue with space or a connected subscriber surely wanted `publish`.
+    fn is_taken(
+        &mut self,
+        conn: &Conn<'a>,
+        publish: &'a Publish,
+        places: (RecordIndex, RecordIndex),
+    ) -> bool {
+        let (cx, period) = (self.cx, self.period(places));
+        let Ok(topic) = TopicName::parse(publish.topic.clone()) else { return false };
+        let takes = |life: &SessionLifetime<'a>, sub: &Sub<'a>| {
+            full_queues::is_surely_taken(cx, life, sub, &topic, period)
+        };
+        self.sure_subscriber(conn, publish, places, takes).is_some()
+    }
+
+    /// A subscription that matches `publish` and `is_wanted`, and was certainly active from the PUBLISH until its
     /// acknowledgement.
     fn sure_subscriber(
         &mut self,
         conn: &Conn<'a>,
         publish: &'a Publish,
         (sent, answered): (RecordIndex, RecordIndex),
+        is_wanted: impl Fn(&SessionLifetime<'a>, &Sub<'a>) -> bool,
     ) -> Option<(&'m SessionLifetime<'a>, &'m Sub<'a>)> {
         let model = self.cx.model;
         let subscribers =
@@ -335,6 +353,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                 && *exists_until > model.at(answered)
                 && !may_be_no_local()
                 && model.scenario.site_of(model.conns[&sub.conn].node) == model.scenario.site_of(conn.node)
+                && is_wanted(life, sub)
         });
         found.map(|(life, sub, _)| (*life, *sub))
     }

@@ -1,6 +1,7 @@
 //! Checks session takeover: each client identifier has one live connection (checkers 16 and 17).
 
 use crate::checkers::cases::is_judged;
+use crate::checkers::causes::may_have_refused;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::availability::NEVER;
 use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER};
@@ -13,6 +14,7 @@ use sim::scenario::{Architecture, FaultKind};
 /// - The reason code may differ from 0x8E during or just after a fault. It may also differ if the client sent
 ///   DISCONNECT, malformed bytes or a second CONNECT, exceeded the broker's Receive Maximum, or missed its
 ///   keep alive.
+/// - A connection that was told to reconnect with 0x89, after a full queue may have refused its publish.
 /// - The broker need not send DISCONNECT in MQTT 3.1.1, or to a client that sent DISCONNECT itself.
 /// - A half-open connection may stay open, and so may any connection in a run that was cut short. `Fencing`
 ///   (checker 17) bounds the time of the close.
@@ -51,6 +53,8 @@ pub(in crate::checkers) const FENCING: Checker = Checker {
     },
 };
 
+/// Reason code 0x89, Server busy.
+const SERVER_BUSY: u8 = 0x89;
 /// Reason code 0x8D, Keep Alive timeout.
 const KEEP_ALIVE_TIMEOUT: u8 = 0x8d;
 
@@ -85,6 +89,8 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
         let is_judged = is_judged!("reason codes of takeovers",
             is_other && sooner => "a node or link had a fault",
             is_other && (old.left.is_some() || !behaved(model, old)) => "the client left or misbehaved",
+            dismissed.reason == SERVER_BUSY && old.places.iter().any(|sent| may_have_refused(model, *sent, place))
+                => "the client had to resend in order",
         );
         if is_judged && is_other {
             let what =

@@ -140,7 +140,9 @@ impl Translator<'_, '_> {
             (model.may_have_expired(message, model.ground.last_at), Exception::Expired),
             (self.may_meet_shared_limit(message), Exception::QueueFull),
             (
-                message.retain && message.will_of.is_none() && may_exceed_retained_limits(model),
+                message.retain
+                    && !model.is_delivered_unretained(message)
+                    && may_exceed_retained_limits(model),
                 Exception::RetainedFull,
             ),
         ];

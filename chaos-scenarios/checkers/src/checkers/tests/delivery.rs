@@ -1,4 +1,5 @@
 use crate::checkers::Verdict;
+use crate::checkers::acknowledged_drops::TAKEN_OR_REFUSED;
 use crate::checkers::client::sessions::KEEP_UNTIL_EXPIRY;
 use crate::checkers::delivery::{
     ACK_OWNED, NO_SILENT_DROP, QOS1_NEW_AFTER_ACK, QOS2_NEW_AFTER_COMP, RESUBSCRIBE_NO_LOSS,
@@ -275,6 +276,26 @@ fn a_counted_drop_excuses_no_message_behind_one_that_was_kept() {
         builder.ends();
         let lost = builder.verdict(NO_SILENT_DROP).violation().and_then(|violation| violation.message);
         assert_eq!(lost, keeps_older.then_some(newer));
+    }
+}
+
+#[test]
+fn a_full_durable_queue_drops_an_acknowledged_message_only_if_another_subscriber_takes_it() {
+    for (has_taker, allows_drops) in [(false, false), (true, false), (false, true)] {
+        let mut builder = HistoryBuilder::new();
+        builder.push(What::ExactTiming);
+        builder.starts();
+        if allows_drops {
+            builder.fault(FaultKind::Configure { option: BrokerOption::DropNewest }, 1);
+        }
+        let (alice, bob, carol) = (builder.durable("alice"), builder.durable("bob"), builder.clean("carol"));
+        builder.subscribes(bob, "t", QOS1);
+        builder.subscribes(carol, if has_taker { "t" } else { "other" }, QOS1);
+        let message = builder.says(alice, "t", QOS1);
+        builder.drops(bob, message, DropReason::QueueFull);
+        builder.ends();
+        let lost = builder.verdict(TAKEN_OR_REFUSED).violation().and_then(|violation| violation.message);
+        assert_eq!(lost, (!has_taker && !allows_drops).then_some(message));
     }
 }
 

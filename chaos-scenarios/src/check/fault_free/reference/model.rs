@@ -238,8 +238,7 @@ impl Model {
             // A resend is acknowledged, and not delivered again. [MQTT-4.3.3-10]
             self.sessions.note(|| Note::message(&packet, "that QoS 2 resend was not routed [MQTT-4.3.3-10]"));
             ReasonCode::NoMatchingSubscribers
-        } else if !self.sessions.may_retain(&packet, choices) {
-            // MQTT 3.1.1 has no negative acknowledgement, so its client does not learn of the drop.
+        } else if !self.admits_retained(conn, &mut packet, choices) {
             ReasonCode::QuotaExceeded
         } else {
             self.sessions.get(client_id).unreleased.extend(unreleased_id);
@@ -258,6 +257,16 @@ impl Model {
         }
         let ack = Ack::new(publish.id?, reason);
         Some(if publish.qos == QoS::AtLeastOnce { Packet::PubAck(ack) } else { Packet::PubRec(ack) })
+    }
+
+    /// Applies the retained limits. A publish beyond them is refused if its acknowledgement can say so, and
+    /// otherwise loses its RETAIN flag.
+    fn admits_retained(&mut self, conn: ConnId, packet: &mut Publish, choices: &mut Choices) -> bool {
+        if self.sessions.may_retain(packet, choices) {
+            return true;
+        }
+        packet.retain = false;
+        packet.id.is_none() || self.connections[&conn].receiver.version == Version::V3
     }
 
     /// Handles the filters in order, as if each had its own SUBSCRIBE. [MQTT-3.8.4-5]

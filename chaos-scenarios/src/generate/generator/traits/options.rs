@@ -120,18 +120,24 @@ pub(super) fn client_id_prefixes(builder: &mut Builder<'_>) {
     builder.fault(0, 0, FaultKind::Stranger { client });
 }
 
-/// Changes the handling of full queues, and sends an absent subscriber more than its queue holds.
+/// Chooses the handling of full queues, and sends an absent subscriber more than its queue holds. Another
+/// subscriber may take the messages.
 pub(super) fn full_queue(builder: &mut Builder<'_>) {
-    let option = builder.pick(&[BrokerOption::DropOldest, BrokerOption::RefuseWhenFull]);
-    set(builder, option);
+    use BrokerOption::{DropNewest, DropOldest, RefuseWhenFull};
+    let option = builder.pick(&[None, None, Some(DropNewest), Some(DropOldest), Some(RefuseWhenFull)]);
+    option.into_iter().for_each(|option| set(builder, option));
     let bytes_max = builder.scenario.topology.nodes[0].limits.queue_bytes_max.min(16 << 10);
     builder.set_limits(|limits| limits.queue_bytes_max = bytes_max);
-    if option == BrokerOption::RefuseWhenFull {
+    if option == Some(RefuseWhenFull) {
         use_v5_above(builder, bytes_max / 2);
     }
     let (publisher, client) = (builder.add_any_client("filler"), builder.add_client("overfull", true));
     builder.subscribe(builder.base.min, client, "$full/t", Qos::AtLeastOnce);
     builder.leave(builder.base.min + 1_000, client);
+    if builder.rng.chance(1, 2) {
+        let taker = builder.add_any_client("taker");
+        builder.subscribe(builder.base.min, taker, "$full/t", Qos::AtLeastOnce);
+    }
     let payload_bytes = Some(u32::try_from(bytes_max / 3).expect("the limit is low"));
     for _ in 0..6 {
         let (at_ms, qos) =

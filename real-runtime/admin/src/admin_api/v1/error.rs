@@ -51,9 +51,10 @@ impl From<AdminError> for ApiError {
     fn from(error: AdminError) -> Self {
         let status = match error {
             AdminError::Unavailable | AdminError::Undecided => StatusCode::SERVICE_UNAVAILABLE,
-            AdminError::DiskFull | AdminError::RetainedFull | AdminError::SettingsFull => {
-                StatusCode::INSUFFICIENT_STORAGE
-            }
+            AdminError::DiskFull
+            | AdminError::RetainedFull
+            | AdminError::QueueFull
+            | AdminError::SettingsFull => StatusCode::INSUFFICIENT_STORAGE,
             AdminError::Invalid(_) => StatusCode::BAD_REQUEST,
             _ => StatusCode::CONFLICT,
         };

@@ -1,9 +1,8 @@
 //! The `[backlog]` section: the messages that wait for durable sessions.
 
-use crate::config::Config;
 use crate::config::schema::section;
+use crate::config::{Config, is_default};
 use broker_core::internal::backlog::{BacklogOptions, Overflow};
-use broker_core::limits::Limits;
 use serde::{Deserialize, Serialize};
 
 section! {
@@ -16,14 +15,17 @@ section! {
     pub struct BacklogSection {
         /// Whether `limits.queue_messages_max` and `limits.queue_bytes_max` apply to durable sessions only
         /// while the disk or the memory budget is nearly full. By default true, unless one of them has been
-        /// changed.
+        /// lowered.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "true"]
         pub bounded_by_disk: Option<bool> = None,
-        /// The handling of a message for a full queue. "drop_newest": the session misses the message.
-        /// "drop_oldest": a disconnected session loses its oldest messages instead. "refuse": the publish
-        /// is refused with 0x97, and no subscriber receives it.
-        pub when_full: Overflow = Overflow::DropNewest,
+        /// The handling of a message for a full queue. "refuse_if_all_full": the publish is refused with 0x97,
+        /// unless another queue or a connected subscriber takes it. "refuse": it is always refused.
+        /// "drop_newest": the session misses the message. "drop_oldest": a disconnected session loses its oldest
+        /// messages instead.
+        #[serde(skip_serializing_if = "is_default")]
+        #[shorthand = "\"refuse_if_all_full\""]
+        pub when_full: Overflow = Overflow::RefuseIfAllFull,
     }
 }
 
@@ -33,9 +35,8 @@ impl BacklogSection {
         let sharded = config.cluster.as_ref().filter(|cluster| cluster.federation().is_none());
         let mut options =
             BacklogOptions::new(config.storage.segment_bytes, sharded.map_or(1, |cluster| cluster.shards));
-        let queue_limits = |limits: &Limits| (limits.queue_messages_max, limits.queue_bytes_max);
-        let has_default_limits = queue_limits(&config.limits) == queue_limits(&Limits::default());
-        options.policy.is_unlimited = self.bounded_by_disk.unwrap_or(has_default_limits);
+        options.policy.is_unlimited =
+            self.bounded_by_disk.unwrap_or_else(|| BacklogOptions::is_unlimited_by_default(&config.limits));
         options.policy.overflow = self.when_full;
         options
     }

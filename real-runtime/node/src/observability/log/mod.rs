@@ -189,6 +189,12 @@ impl EventLog {
                     client = &**client_id, count, reason = ?reason, "queued messages dropped"
                 );
             }
+            Event::PublishRefused { queue } => {
+                debug!(
+                    name: "publish_refused", target: "clients",
+                    queue = &**queue, "a full queue has refused a publish"
+                );
+            }
             Event::SegmentDamaged { file, reason } => {
                 error!(
                     name: "segment_damaged", target: "storage",

@@ -1,0 +1,186 @@
+//! Decides whether full queues refuse a publish.
+//!
+//! By default, a publish is not acknowledged if all who want it must drop it. Its publisher then still has the
+//! message, and can send it again. If any queue or connected subscriber takes the message, only the full queues
+//! miss it, so that one forgotten session does not stop the others.
+
+use super::ShardState;
+use super::context::ShardContext;
+use super::topics::Topics;
+use crate::base::backlog_policy::Overflow;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::is_archive;
+use crate::codec::QoS;
+use crate::message::{Message, is_node};
+use crate::shard::deadlines::TOMBSTONE_TTL;
+use crate::shard::entry::{Attachment, QueueLimits};
+use crate::shard::participant::Recipient;
+use crate::shard::shared_subscriptions::peers::Target;
+use crate::shard::verdict::{Effect, Verdict};
+use bytestring::ByteString;
+
+/// The outcome of a publish for one session or shared subscription that matches it.
+#[derive(Debug, PartialEq, Eq)]
+enum Intake {
+    Takes,
+    /// It does not count as a recipient, and is no reason for a refusal.
+    Misses,
+    /// The queue with this name is full.
+    Full(ByteString),
+}
+
+/// The condition under which full queues refuse a publish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rule {
+    /// Any queue is full, except the archive's.
+    AnyFull,
+    /// A durable queue is full, and nobody takes the message.
+    AllFull,
+}
+
+impl ShardState {
+    /// Whether the refusal of a publish can depend on the clean sessions that subscribe to it.
+    pub(crate) fn may_refuse_untaken(&self) -> bool {
+        self.level() >= FeatureLevel::LOSSLESS_QUEUES && self.topics.may_have_full_queue()
+    }
+}
+
+impl Topics {
+    /// Refuses the publish of a connection, if full queues require that.
+    ///
+    /// Publishes are pipelined, so the next one can arrive when the queue has space again, before the client has
+    /// learned of the refusal. It would overtake the refused message, which the client resends after it has
+    /// reconnected. So a refusal also fences the topic for the rest of the connection. \[MQTT-4.6.0-5\]
+    pub(super) fn refuse_publish(
+        &mut self,
+        session: Attachment,
+        message: &Message,
+        context: &ShardContext,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Verdict> {
+        if !self.refused.is_empty() {
+            self.refused.evict_expired(context.time, TOMBSTONE_TTL);
+        }
+        let is_fenceable = || {
+            context.level >= FeatureLevel::LOSSLESS_QUEUES
+                && is_refusable(message, context)
+                && !message.is_never_resent()
+        };
+        // Neither part can contain U+0000.
+        let key = || ByteString::from(format!("{}\0{}", message.publisher, message.topic.as_str()));
+        if let Some(queue) = self.refusing_queue(message, context) {
+            if is_fenceable() {
+                self.refused.admit(&key(), session, context.time, TOMBSTONE_TTL);
+            }
+            effects.push(Effect::Refused { queue });
+            return Some(Verdict::QueueFull);
+        }
+        let is_fenced =
+            !self.refused.is_empty() && is_fenceable() && self.refused.latest(&key()) == Some(session);
+        is_fenced.then_some(Verdict::BehindRefusal)
+    }
+
+    /// The name of a full queue, if `message` must be refused because of it.
+    pub(super) fn refusing_queue(&self, message: &Message, context: &ShardContext) -> Option<ByteString> {
+        if !self.may_have_full_queue() || !is_refusable(message, context) {
+            return None;
+        }
+        let under = |rule| self.full_queue(rule, message, &context.limits);
+        let if_all_full =
+            || (context.level >= FeatureLevel::LOSSLESS_QUEUES).then(|| under(Rule::AllFull)).flatten();
+        // A new shard has no policy until its leader has logged one.
+        match self.messages.segments.policy.map(|policy| policy.overflow).unwrap_or_default() {
+            Overflow::DropNewest | Overflow::DropOldest => None,
+            Overflow::Refuse => under(Rule::AnyFull).or_else(if_all_full),
+            Overflow::RefuseIfAllFull => if_all_full(),
+        }
+    }
+
+    /// Whether any queue has a limit. Without group queues, the messages of shared subscriptions always have one.
+    fn may_have_full_queue(&self) -> bool {
+        self.messages.segments.policy.is_none_or(|policy| !policy.is_unlimited)
+            || !(self.shared.has_queues() || self.shared.is_empty())
+    }
+
+    fn full_queue(&self, rule: Rule, message: &Message, limits: &QueueLimits) -> Option<ByteString> {
+        let (recipients, targets) = (self.participants.recipients(message), self.shared.targets(message));
+        let sessions = recipients.iter().map(|it| self.intake_of_session(rule, it, message, limits));
+        let groups = targets.iter().map(|it| self.intake_of_group(rule, it, message, limits));
+        let mut full = Vec::new();
+        for intake in sessions.chain(groups) {
+            match intake {
+                Intake::Takes if rule == Rule::AllFull => return None,
+                Intake::Takes | Intake::Misses => {}
+                Intake::Full(queue) => full.push(queue),
+            }
+        }
+        // The archive has its own alert.
+        let queue = full.into_iter().min_by_key(|queue| is_archive(queue))?;
+        (rule == Rule::AnyFull || !self.has_clean_subscriber(message)).then_some(queue)
+    }
+
+    fn intake_of_session(
+        &self,
+        rule: Rule,
+        recipient: &Recipient,
+        message: &Message,
+        limits: &QueueLimits,
+    ) -> Intake {
+        let client_id = &self.participants.by_session()[&recipient.session].client_id;
+        let is_ignored = match rule {
+            Rule::AnyFull => self.participants.is_archive(recipient),
+            // A federated peer's queue does not tell whether a subscriber at that peer wants the message.
+            Rule::AllFull => is_node(client_id),
+        };
+        let is_qos0 = recipient.qos == QoS::AtMostOnce;
+        if is_ignored {
+            Intake::Misses
+        } else if is_qos0 && !message.queues_qos0() {
+            if self.participants.is_connected(recipient.session) { Intake::Takes } else { Intake::Misses }
+        } else if !self.participants.is_full(recipient, message.size(), &self.messages, limits) {
+            Intake::Takes
+        } else if is_qos0 || self.shared.clean_members.contains_key(&recipient.session) {
+            Intake::Misses
+        } else {
+            Intake::Full(client_id.clone())
+        }
+    }
+
+    fn intake_of_group(
+        &self,
+        rule: Rule,
+        target: &Target,
+        message: &Message,
+        limits: &QueueLimits,
+    ) -> Intake {
+        let (shared, group) = (&self.shared, &target.group);
+        if !shared.has_queues() {
+            let member = shared.next_local_recipient(target, message, &self.participants);
+            let member = member.filter(|_| rule == Rule::AllFull);
+            return member.map_or(Intake::Misses, |it| self.intake_of_session(rule, &it, message, limits));
+        }
+        let may_refuse = || match rule {
+            Rule::AnyFull => !shared.is_qos0_group(group),
+            Rule::AllFull => shared.is_durable(group),
+        };
+        match shared.overflows(group, message, &self.participants, &self.messages, limits) {
+            Some(false) => Intake::Takes,
+            Some(true) if may_refuse() => Intake::Full(group.to_string().into()),
+            Some(true) | None => Intake::Misses,
+        }
+    }
+
+    /// Whether a connected clean session subscribes to `message`. The gateway of a suspected node may be gone.
+    fn has_clean_subscriber(&self, message: &Message) -> bool {
+        let is_alive = |gateway| !self.participants.suspensions.suspects(gateway);
+        message.has_clean_subscriber() || self.hubs.subscribers(&message.topic).into_iter().any(is_alive)
+    }
+}
+
+/// Whether the publisher would keep `message` after a refusal. Nobody resends QoS 0, even if it was upgraded, and
+/// a federated peer has already acknowledged its messages.
+fn is_refusable(message: &Message, context: &ShardContext) -> bool {
+    message.qos > QoS::AtMostOnce
+        && !is_node(&message.publisher)
+        && !(message.is_upgraded() && context.level >= FeatureLevel::MESSAGE_MARKS)
+}

@@ -1,0 +1,177 @@
+//! By default, a publish is not acknowledged if all who want it must drop it.
+
+use super::{LIMIT, WAIT, logged, publish_readings, readings, with_logger, with_logger_at};
+use broker_core::FeatureLevel;
+use broker_core::internal::admin::{AdminError, Command};
+use broker_core::internal::backlog::Overflow;
+use broker_core::internal::message::Message;
+use quorate_testbed::prelude::*;
+
+const LOW_SPACE: u64 = 1 << 29;
+const AMPLE_SPACE: u64 = 1 << 32;
+const GROUP: &str = "$share/workers/jobs/#";
+
+/// Starts nodes whose only subscriber, "logger", has a full queue.
+fn with_full_logger(shape: Shape) -> (Testbed, ConnId) {
+    let (mut bed, sensor) = with_logger(shape, Overflow::default());
+    bed.set_free_space(LOW_SPACE);
+    publish_readings(&mut bed, sensor, 0..LIMIT);
+    (bed, sensor)
+}
+
+/// Publishes with QoS 1, and returns the reason code of the PUBACK, if there is one.
+fn answer_to(bed: &mut Testbed, conn: ConnId, topic: &str, payload: &str) -> Option<ReasonCode> {
+    bed.send(conn, publish(topic, payload, QOS1, 1));
+    match bed.next(conn)? {
+        Packet::PubAck(ack) => Some(ack.reason),
+        _ => None,
+    }
+}
+
+fn refusals_by(bed: &Testbed, name: &str) -> usize {
+    bed.count_events(|event| matches!(event, Event::PublishRefused { queue } if queue == name))
+}
+
+#[test]
+fn the_only_subscriber_gets_every_acknowledged_message() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, _) = with_full_logger(shape);
+        let sensor = bed.connect_with(clean("new"));
+        assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "excess"), Some(ReasonCode::QuotaExceeded));
+        let old = bed.connect_with(v3(clean("old")));
+        assert_eq!(answer_to(&mut bed, old, "lab/heat", "excess"), None);
+        assert!(!bed.is_open(old));
+        assert_eq!(refusals_by(&bed, "logger"), 2);
+        assert!(!bed.has_event(|event| matches!(event, Event::Dropped { .. })));
+
+        bed.set_free_space(AMPLE_SPACE);
+        publish_readings(&mut bed, sensor, LIMIT..LIMIT + 1);
+        bed.check();
+        assert_eq!(logged(&mut bed), readings(0..LIMIT + 1));
+    }
+}
+
+#[test]
+fn a_full_queue_misses_a_message_that_another_subscriber_takes() {
+    let takers = [
+        (clean("taker"), "lab/#", QOS1),
+        (durable("taker"), "lab/#", QOS0),
+        (durable("taker"), "lab/#", QOS1),
+        (clean("taker"), "$share/viewers/lab/#", QOS1),
+    ];
+    for shape in [SINGLE, THREE] {
+        for (connect, filter, qos) in takers.clone() {
+            let (mut bed, sensor) = with_full_logger(shape);
+            let has_queue = !connect.clean_start && qos == QOS1;
+            let taker = bed.connect_with(connect);
+            bed.send(taker, subscribe(filter, qos));
+            assert_eq!(bed.drain(taker), []);
+            assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "taken"), Some(ReasonCode::Success));
+            assert_eq!(bed.drain_payloads(taker), ["taken"]);
+
+            bed.drop_connection(taker);
+            bed.advance(WAIT);
+            let expected = if has_queue { ReasonCode::Success } else { ReasonCode::QuotaExceeded };
+            assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "later"), Some(expected), "{filter} {qos:?}");
+        }
+    }
+}
+
+#[test]
+fn qos0_and_wills_are_never_refused() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, _) = with_full_logger(shape);
+        let pump = bed.connect_with(with_will(will("lab/heat", "off", 0), v3(clean("pump"))));
+        bed.send(pump, retain("lab/heat", "warm", QOS0, 0));
+        assert!(bed.is_open(pump));
+        bed.drop_connection(pump);
+        bed.advance(WAIT);
+        assert!(bed.has_event(|event| matches!(event, Event::WillSent { .. })));
+        assert_eq!(refusals_by(&bed, "logger"), 0);
+    }
+}
+
+#[test]
+fn only_a_group_with_a_durable_member_refuses() {
+    for shape in [SINGLE, THREE] {
+        for (connect, refusals) in [(clean("worker"), 0), (durable("worker"), 1)] {
+            let (mut bed, sensor) = with_logger(shape, Overflow::default());
+            bed.set_free_space(LOW_SPACE);
+            let worker = bed.connect_with(with_receive_max(1, connect));
+            bed.subscribe(worker, GROUP);
+            let is_refused =
+                |_: &usize| answer_to(&mut bed, sensor, "jobs/a", "job") != Some(ReasonCode::Success);
+            assert_eq!((0..2 * LIMIT).find(is_refused).is_some(), refusals > 0);
+            assert_eq!(refusals_by(&bed, GROUP), refusals);
+            bed.check();
+        }
+    }
+}
+
+#[test]
+fn a_durable_publisher_reconnects_before_a_later_message_can_overtake_a_refused_one() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, _) = with_full_logger(shape);
+        let sensor = bed.connect_with(durable("durable sensor"));
+        assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "first"), Some(ReasonCode::QuotaExceeded));
+        bed.set_free_space(AMPLE_SPACE);
+        assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "second"), None);
+        assert!(!bed.is_open(sensor));
+
+        let sensor = bed.connect("durable sensor", true);
+        for payload in ["first", "second"] {
+            bed.publish(sensor, message("lab/heat", payload));
+        }
+        assert_eq!(logged(&mut bed)[LIMIT..], ["first", "second"]);
+    }
+}
+
+#[test]
+fn an_administrator_is_told_of_the_refusal() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, _) = with_full_logger(shape);
+        let message = Message {
+            topic: topic_name("lab/heat"),
+            payload: "excess".into(),
+            qos: QOS1,
+            retain: false,
+            properties: Default::default(),
+            publisher: "operator".into(),
+            expires_at: None,
+        };
+        assert_eq!(bed.execute(Command::Publish(message)), Err(AdminError::QueueFull));
+    }
+}
+
+#[test]
+fn a_cluster_with_older_members_still_drops() {
+    let (mut bed, sensor) = with_logger_at(FeatureLevel::new(6), THREE, Overflow::default());
+    bed.set_free_space(LOW_SPACE);
+    publish_readings(&mut bed, sensor, 0..LIMIT + 1);
+    assert_eq!(logged(&mut bed), readings(0..LIMIT));
+}
+
+#[test]
+fn a_retained_publish_beyond_the_limits_is_delivered_unless_it_is_refused() {
+    for shape in [SINGLE, Shape::cluster(3, 1, 3)] {
+        let mut bed = Testbed::with(shape, |config| config.limits.retained_messages_max = 1);
+        bed.add_absent_subscriber("logger", "lab/#");
+        let (new, old) = (bed.connect_with(clean("new")), bed.connect_with(v3(clean("old"))));
+        let viewer = bed.connect_with(clean("viewer"));
+        bed.publish(new, retained("other", "fills the store"));
+        bed.subscribe(viewer, "lab/#");
+
+        bed.send(new, retain("lab/a", "refused", QOS1, 1));
+        assert!(
+            matches!(bed.next(new), Some(Packet::PubAck(ack)) if ack.reason == ReasonCode::QuotaExceeded)
+        );
+        bed.publish(old, retained("lab/a", "acknowledged"));
+        bed.send(new, retain("lab/a", "QoS 0", QOS0, 0));
+        assert_eq!(bed.drain_payloads(viewer), ["acknowledged", "QoS 0"]);
+        assert_eq!(logged(&mut bed), ["acknowledged"]);
+
+        let late = bed.connect_with(clean("late"));
+        bed.subscribe(late, "lab/#");
+        assert_eq!(bed.drain(late), []);
+    }
+}
