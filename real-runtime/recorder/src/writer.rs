@@ -4,6 +4,7 @@ use crate::database::{Database, DatabaseError, RETRY_DELAY, STEP_ROWS};
 use crate::record::{Now, Record, wall_ms};
 use crate::status::{self, Warnings};
 use quorate_common::error::Failure;
+use quorate_common::noun::counted;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
@@ -99,6 +100,7 @@ impl Worker {
         commits: &UnboundedSender<u64>,
     ) -> Result<(), DatabaseError> {
         let (mut maintained_at, mut has_expired) = (Instant::now(), true);
+        let mut has_reported_expiry = false;
         loop {
             let timeout = match (has_expired, self.database.has_staged()) {
                 (_, true) => IDLE_DELAY,
@@ -132,14 +134,28 @@ impl Worker {
             for _ in 0..=records / STEP_ROWS as usize {
                 has_expired = has_expired && self.retry(Self::expire)?;
             }
+            // The first pass deletes the bulk. The few readings of each later one are reported at the end.
+            if !has_expired && !has_reported_expiry {
+                has_reported_expiry = self.report_expiry();
+            }
             if Instant::now() >= self.checkpoint_at {
                 self.checkpoint()?;
             }
         }
+        self.report_expiry();
         if !self.database.finish()? {
             status::warn(&self.database.blocked_message());
         }
         Ok(())
+    }
+
+    /// Prints the number of expired readings since the last report, and returns whether there were any.
+    fn report_expiry(&mut self) -> bool {
+        let count = self.database.take_expired_count();
+        if count > 0 {
+            status::print(&format!("deleted {} because of --keep", counted(count, "reading")));
+        }
+        count > 0
     }
 
     fn checkpoint(&mut self) -> Result<(), DatabaseError> {

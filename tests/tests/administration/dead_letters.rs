@@ -26,6 +26,7 @@ fn an_operator_sees_and_resends_a_message_that_blocked_the_bridge() {
     let mut logger = Client::connect(far, v3("logger").durable());
     logger.subscribe("lab/#");
 
+    dir.succeed("archive add lab/# --config near.toml");
     let mut sensor = Client::connect(near, v3("sensor"));
     let picture = format!("\u{1b}[2J{}", "x".repeat(2_000));
     sensor.publish_retained("lab/picture", &picture);
@@ -36,6 +37,8 @@ fn an_operator_sees_and_resends_a_message_that_blocked_the_bridge() {
     let list = run("dead-letters up");
     assert!(list.contains("lab/picture") && list.contains("closes the connection"), "{list}");
     assert!(!list.contains('\u{1b}'), "{list:?}");
+    let deleted = dir.succeed("archive delete lab/picture --yes --config near.toml");
+    assert!(deleted.contains("1 of 1 dead letter of \"up\"\n    quorate bridges discard up\n"), "{deleted}");
     dir.run("bridges discard up --config near.toml").error(2);
     dir.run("bridges resend up 1 --config near.toml").assert_error(1, "has this ID");
 

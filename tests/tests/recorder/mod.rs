@@ -254,6 +254,7 @@ fn retention_frees_a_full_disk() {
 
     let mut recorder = start(&["--keep", "1s"]);
     recorder.await_output("deleting readings that are older than 1 s");
+    recorder.await_output(" because of --keep");
     eventually(|| dir.json("sessions list --config q.toml")["items"][0]["messages"] == 0);
     recorder.stop();
     succeed(disk.command(Path::new("cp")).arg(&path).arg(dir.path("r.db")));

@@ -295,6 +295,11 @@ impl Database {
         retention.step(&self.store, self.last_id, &mut self.late_rows, now)
     }
 
+    /// The number of readings that [`Self::expire`] has deleted since the last call.
+    pub(crate) fn take_expired_count(&mut self) -> u64 {
+        self.retention.as_mut().map_or(0, |retention| std::mem::take(&mut retention.deleted))
+    }
+
     pub(crate) fn is_retention_delayed(&self) -> bool {
         self.retention.as_ref().is_some_and(Retention::is_delayed)
     }

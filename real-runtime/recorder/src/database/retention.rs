@@ -44,6 +44,8 @@ pub(super) struct Retention {
     saved_at: Option<Duration>,
     /// The rows up to this `id` are deleted, or dated in the future.
     cursor: i64,
+    /// The number of deleted rows that have not been reported yet.
+    pub(super) deleted: u64,
 }
 
 impl Retention {
@@ -57,6 +59,7 @@ impl Retention {
             advanced_at: Duration::ZERO,
             saved_at: None,
             cursor: 0,
+            deleted: 0,
         })
     }
 
@@ -97,13 +100,15 @@ impl Retention {
             (end, rows) = (id, rows + 1);
         }
         if rows > 0 || self.saved_at.is_none_or(|at| now.running >= at + SAVE_INTERVAL) {
+            let mut deleted = 0;
             store.write(|connection| {
                 let delete = "DELETE FROM messages WHERE id > ? AND id <= ? AND arrived_ms < ?";
-                connection.prepare_cached(delete)?.execute([self.cursor, end, cutoff_ms])?;
+                deleted = connection.prepare_cached(delete)?.execute([self.cursor, end, cutoff_ms])?;
                 state::set(connection, state::LAST_ID, &json!(last_id))?;
                 state::set(connection, state::RETENTION_CLOCK, &json!(self.clock))
             })?;
             (self.cursor, self.saved_at) = (end, Some(now.running));
+            self.deleted += deleted as u64;
             late_rows.forget_up_to(end);
         }
         Ok(rows == STEP_ROWS)

@@ -57,7 +57,7 @@ pub(super) fn outside_cluster() -> [Place; 2] {
         Place {
             description: "earlier backups, until their rotation; this replaces all backups in a directory"
                 .to_owned(),
-            command: Some("quorate backup --archive --keep 1 DIRECTORY/".to_owned()),
+            command: Some("quorate backup --keep 1 DIRECTORY/".to_owned()),
         },
         Place::without_command("any export, recorder's database or bridged broker that has received them"),
     ]
