@@ -1,4 +1,4 @@
-//! The tables of an archive's file. `docs/reference/archive.md` documents them for users.
+//! The tables of an archive's file. `docs/guide/archive.md` documents them for users.
 
 use super::error::ArchiveError;
 use rusqlite::Connection;
