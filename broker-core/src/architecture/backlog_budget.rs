@@ -3,6 +3,7 @@
 //! A shard knows only its own part of a session's queue. So the node adds up the parts, and the leader of a
 //! shard logs the sessions whose queues count as full.
 
+use crate::admin::Settings;
 use crate::base::backlog_policy::{BacklogOptions, Headroom};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, is_archive};
@@ -69,10 +70,20 @@ impl<'a> NodeBacklog<'a> {
 
     /// The log entry that updates which sessions of `state` count as having a full queue, if that has
     /// changed.
-    pub(super) fn update(&self, state: &ShardState, headroom: Headroom) -> Option<BacklogOp> {
+    pub(super) fn update(
+        &self,
+        state: &ShardState,
+        headroom: Headroom,
+        settings: &Settings,
+    ) -> Option<BacklogOp> {
         let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
         let budgets = self.budgets.filter(|_| applies);
-        let full = budgets.map_or_else(Vec::new, |budgets| self.full_sessions(state, headroom, budgets));
+        let mut full = budgets.map_or_else(Vec::new, |budgets| self.full_sessions(state, headroom, budgets));
+        for session in state.stopped_archives(settings) {
+            if let Err(index) = full.binary_search(&session) {
+                full.insert(index, session);
+            }
+        }
         marker!(DiskBudgetProposed, if full != state.full_sessions());
         (full != state.full_sessions()).then_some(BacklogOp::SetFullSessions(full))
     }

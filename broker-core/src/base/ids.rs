@@ -132,6 +132,10 @@ pub fn is_archive(client_id: &str) -> bool {
     client_id.starts_with(ARCHIVE_ID_PREFIX)
 }
 
+/// A replicated setting with this prefix and a node's ID exists while that node's copy of the archive is stopped for
+/// lack of disk space. The copy's queue then counts as full.
+pub const ARCHIVE_STOPPED_PREFIX: &str = "archive-stopped/";
+
 #[cfg(test)]
 mod tests {
     use super::{Incarnation, ShardId};

@@ -5,13 +5,15 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::process::Command;
 use tests::small_disk::SmallDisk;
-use tests::{Client, ConnectExt as _, Process, Workdir, poll_until, qos1, quorate_binary, run, succeed, v5};
+use tests::{
+    Client, ConnectExt as _, Process, Workdir, eventually, poll_until, qos1, quorate_binary, run, succeed, v5,
+};
 
 const READING_BYTES: usize = 1 << 16;
 
 /// A standalone node that archives `lab/#` on a small disk.
 struct Lab {
-    _node: Process,
+    node: Process,
     address: SocketAddr,
     dir: Workdir,
     disk: SmallDisk,
@@ -19,10 +21,21 @@ struct Lab {
 
 impl Lab {
     fn start(disk_mib: u32) -> Option<Self> {
+        Lab::start_with(disk_mib, |disk, _| format!("data = '{disk}/data'"))
+    }
+
+    /// `config` gets the mount point, and a directory on a large disk.
+    fn start_with(disk_mib: u32, config: fn(&str, &str) -> String) -> Option<Self> {
         let (disk, dir) = (SmallDisk::mount(disk_mib)?, Workdir::new());
-        dir.write("q.toml", format!("data = '{}/data'\nlisten = ['127.0.0.1:0']", disk.folder().display()));
+        dir.write(
+            "q.toml",
+            format!(
+                "listen = ['127.0.0.1:0']\n{}",
+                config(&disk.folder().to_string_lossy(), &dir.path("data").to_string_lossy())
+            ),
+        );
         let mut node = Process::start(&mut command(&disk, &dir, "serve"));
-        let lab = Lab { address: node.address(), _node: node, dir, disk };
+        let lab = Lab { address: node.address(), node, dir, disk };
         succeed(&mut lab.quorate("archive add lab/#"));
         Some(lab)
     }
@@ -85,4 +98,32 @@ fn a_backup_without_room_for_the_archive_saves_the_rest_and_takes_no_space() {
         "{files}"
     );
     lab.record(2_300..2_400);
+}
+
+#[test]
+fn a_stopped_archive_refuses_readings_until_it_has_room_and_loses_none() {
+    let Some(mut lab) =
+        Lab::start_with(160, |disk, data| format!("data = '{data}'\narchive.directory = '{disk}/archive'"))
+    else {
+        return;
+    };
+    let mut accepted = 0;
+    while let count @ 1.. = lab.publish("lab/spectrum", accepted..accepted + 50) {
+        accepted += count;
+        lab.status_with(accepted);
+        assert!(accepted < 2_560, "the disk cannot hold that many");
+    }
+    let status = lab.status_with(accepted);
+    assert!(accepted > 1_800 && status["gaps"][0]["reason"] == "disk_budget", "{accepted}: {status}");
+    lab.node.expect_log("publishes that nobody else takes may be refused");
+    let export = succeed(&mut lab.quorate("export lab/freezer"));
+    assert!(export.stderr.contains("disk budget"), "{export:?}");
+
+    let mut viewer = Client::connect(lab.address, v5("viewer"));
+    viewer.subscribe("lab/door");
+    assert_eq!([lab.publish("lab/door", 0..1), lab.publish("lab/freezer", 0..1)], [1, 0]);
+
+    succeed(&mut lab.quorate("archive delete lab/spectrum --yes"));
+    eventually(|| lab.publish("lab/freezer", 0..1) == 1);
+    assert_eq!(succeed(&mut lab.quorate("export lab/freezer")).stdout.lines().count(), 2);
 }

@@ -48,6 +48,10 @@ impl Centralized {
     /// When an idle node must wake up for the periodic sweep of its segment files.
     pub(super) fn sweep_deadline(&self, gateway: &Gateway) -> Option<Instant> {
         self.segment_files.deadline().or_else(|| {
+            // Otherwise a copy that has resumed would still refuse the next publish.
+            if self.state.has_full_archive() {
+                return Some(self.segment_files.next_sweep());
+            }
             let wait = self.state.earliest_expiry()?.saturating_since(gateway.wall());
             Some(self.segment_files.next_sweep().max(gateway.now() + wait.min(ALIVE_PERIOD)))
         })
@@ -73,7 +77,8 @@ impl Centralized {
         let backlog =
             NodeBacklog::new(vec![&self.state], self.state.queue_limits(), self.segment_files.port.options);
         self.backlog_gauge.refresh(&backlog, free_bytes, gateway.now());
-        if let Some(op) = backlog.update(&self.state, self.backlog_gauge.headroom(free_bytes)) {
+        let headroom = self.backlog_gauge.headroom(free_bytes);
+        if let Some(op) = backlog.update(&self.state, headroom, self.state.settings()) {
             self.propose_backlog_op(op, gateway);
         }
         for (_, op) in self.expiry_search.sweep([(&self.state, gateway.wall())].into_iter()) {

@@ -1,7 +1,7 @@
 //! The limits of a session's queue, and the handling of a message that exceeds them.
 
 use crate::base::backlog_policy::Overflow;
-use crate::base::ids::Incarnation;
+use crate::base::ids::{Incarnation, is_archive};
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::shard::entry::QueueLimits;
@@ -27,6 +27,9 @@ pub(super) fn limits_of(
     messages: &MessageStore,
     configured: &QueueLimits,
 ) -> QueueLimits {
+    if is_full_archive(session, participants, messages) {
+        return QueueLimits { queue_messages_max: 0, queue_bytes_max: 0, ..*configured };
+    }
     // `full_sessions` is updated only periodically. Exempt a connected client that has since emptied this
     // queue, so that it loses no message.
     let has_caught_up =
@@ -34,6 +37,18 @@ pub(super) fn limits_of(
     let is_full = participants.full_sessions.binary_search(&session).is_ok()
         && !participants.get(session).is_some_and(has_caught_up);
     limits_unless_full(is_full, messages, configured)
+}
+
+/// Whether `session` feeds a copy of the archive, and takes no message at all. A stopped copy keeps its queue empty,
+/// and its disk need not be the log's, so neither an empty queue nor lifted limits exempt it.
+pub(in crate::shard) fn is_full_archive(
+    session: Incarnation,
+    participants: &Participants,
+    messages: &MessageStore,
+) -> bool {
+    participants.full_sessions.binary_search(&session).is_ok()
+        && has_policy(messages, Overflow::RefuseIfAllFull)
+        && participants.get(session).is_some_and(|it| is_archive(&it.client_id))
 }
 
 /// Like [`limits`], but zero if `is_full`: the queue's total over all shards has reached its limit.

@@ -99,6 +99,7 @@ impl Topics {
     /// Whether any queue has a limit. Without group queues, the messages of shared subscriptions always have one.
     fn may_have_full_queue(&self) -> bool {
         self.messages.segments.policy.is_none_or(|policy| !policy.is_unlimited)
+            || !self.participants.full_sessions.is_empty()
             || !(self.shared.has_queues() || self.shared.is_empty())
     }
 

@@ -3,13 +3,15 @@
 use super::ShardState;
 use super::context::ShardContext;
 use super::topics::Topics;
+use crate::base::backlog_policy::Overflow;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, is_archive};
+use crate::base::ids::{ARCHIVE_ID_PREFIX, ARCHIVE_STOPPED_PREFIX, Incarnation, Offset, is_archive};
 use crate::codec::QoS;
+use crate::membership::settings::Settings;
 use crate::message::Message;
 use crate::message::annotation::Annotation;
 use crate::message::recording::{Gap, RECORDING_ID, barrier_marker};
-use crate::shard::participant::Recipient;
+use crate::shard::participant::{Recipient, overflow};
 use crate::shard::queue::Queued;
 use crate::shard::verdict::Effect;
 use crate::topic::{TopicFilter, TopicName};
@@ -45,6 +47,29 @@ impl ShardState {
     pub(crate) fn archive_queues(&self) -> impl Iterator<Item = (&str, (u32, u64))> {
         let queues = self.topics.participants.recordings.sessions().filter_map(|it| self.participant(it));
         queues.filter(|it| is_archive(&it.client_id)).map(|it| (&*it.client_id, it.queue.backlog()))
+    }
+
+    /// The sessions of the archive's copies that `settings` list as stopped. Only the default overflow policy lets
+    /// them refuse publishes.
+    pub(crate) fn stopped_archives(&self, settings: &Settings) -> Vec<Incarnation> {
+        if !overflow::has_policy(&self.topics.messages, Overflow::RefuseIfAllFull) {
+            return Vec::new();
+        }
+        let is_stopped = |session: &Incarnation| {
+            let node = self.participant(*session).and_then(|it| it.client_id.strip_prefix(ARCHIVE_ID_PREFIX));
+            node.is_some_and(|node| settings.get(&format!("{ARCHIVE_STOPPED_PREFIX}{node}")).is_some())
+        };
+        self.topics.participants.recordings.sessions().filter(is_stopped).collect()
+    }
+
+    /// Whether the queue of a copy of the archive counts as full.
+    pub(crate) fn has_full_archive(&self) -> bool {
+        let (participants, messages) = (&self.topics.participants, &self.topics.messages);
+        !participants.full_sessions.is_empty()
+            && participants
+                .recordings
+                .sessions()
+                .any(|it| overflow::is_full_archive(it, participants, messages))
     }
 }
 

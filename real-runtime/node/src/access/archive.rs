@@ -2,7 +2,9 @@
 
 use super::Entry;
 use super::stored::{decode, encode};
+use broker_core::ids::NodeId;
 use broker_core::internal::admin::Settings;
+use broker_core::internal::base::ids::ARCHIVE_STOPPED_PREFIX;
 use bytes::Bytes;
 use quorate_common::admin_types::archive::ArchivePolicy;
 
@@ -20,6 +22,16 @@ pub fn policy_in(entries: &[(String, Bytes)]) -> Option<ArchivePolicy> {
 
 pub fn entry(policy: &ArchivePolicy) -> Entry {
     (KEY.to_owned(), Some(encode(policy)))
+}
+
+/// Whether the queue of the copy of `node` counts as full, because that copy has no disk space.
+pub fn is_stopped(settings: &Settings, node: NodeId) -> bool {
+    settings.get(&stopped_entry(node, true).0).is_some()
+}
+
+/// The entry that sets [`is_stopped`].
+pub fn stopped_entry(node: NodeId, is_stopped: bool) -> Entry {
+    (format!("{ARCHIVE_STOPPED_PREFIX}{node}"), is_stopped.then(|| encode(&true)))
 }
 
 /// The entry that restores a backup's policy. A target that has an archive keeps its data set, and gains the

@@ -6,6 +6,7 @@ use super::users::{self, User, counted_name_list, name_list};
 use super::{Entry, FileAccess, archive, bans, definitions, limits, revocations};
 use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
+use broker_core::internal::base::ids::ARCHIVE_STOPPED_PREFIX;
 use bytes::Bytes;
 use quorate_common::config::AclRule;
 use serde::Serialize;
@@ -70,6 +71,8 @@ pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
     }
     // Omit the purge markers of removed users, or a restore would delete sessions while still loading them.
     let replicated = settings.iter().filter(|(key, _)| !key.starts_with(users::PURGE_PREFIX));
+    // The target of a restore has other disks.
+    let replicated = replicated.filter(|(key, _)| !key.starts_with(ARCHIVE_STOPPED_PREFIX));
     entries.extend(replicated.map(|(key, value)| (key.to_owned(), value.clone())));
     if !files.acl.is_empty() {
         let mut list = RuleList::read(settings).unwrap_or_default();

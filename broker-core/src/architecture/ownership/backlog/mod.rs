@@ -158,9 +158,12 @@ impl Ownership {
         });
         let current =
             NodeBacklog::new(current.map(|(_, replica)| &replica.state).collect(), self.limits, options);
-        let ops = self
-            .led_shard_states()
-            .filter_map(|state| Some((state.shard(), current.update(state, self.headroom(state.shard()))?)));
+        let ops = self.led_shard_states().filter_map(|state| {
+            Some((
+                state.shard(),
+                current.update(state, self.headroom(state.shard()), self.directory.settings())?,
+            ))
+        });
         let ops = ops.collect();
         self.propose_backlog_ops(ops, turn)
     }

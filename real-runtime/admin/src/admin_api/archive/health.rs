@@ -110,8 +110,12 @@ fn conditions(server: &Server, policy: &ArchivePolicy, status: Option<&CopyStatu
     let differing = server.archive.observations.borrow().differing.first().copied();
     let difference = differing.map(|other| format!("it differs from the copy of node {other}"));
     if server.archive.copy.state().summary.is_over_budget {
+        let effect = match is_limited {
+            true => "",
+            false => ", and publishes that nobody else takes may be refused",
+        };
         let text = format!(
-            "the archive has reached its disk budget ({usage}), so this copy records nothing; {remedy}"
+            "the archive has reached its disk budget ({usage}), so this copy records nothing{effect}; {remedy}"
         );
         conditions.push(Condition::new("archive_full", format!("node {own}"), text));
     } else if let Some(problem) = status.problem.clone().or(difference) {

@@ -6,8 +6,10 @@
 //!                            ▼
 //!             routing ──► queries
 //! ```
-//! The `coordinator` changes the policy, and `health` derives the status and the alerts.
+//! The `coordinator` changes the policy, `backpressure` reports a full disk to the shards, and `health` derives the
+//! status and the alerts.
 
+mod backpressure;
 mod barrier;
 pub(super) mod calls;
 pub(super) mod coordinator;
@@ -88,6 +90,7 @@ pub(super) fn start(server: &Rc<Server>) -> ArchiveFile {
             settings_changed.notified().await;
         }
         spawn_local(recording::run(server.clone()));
+        spawn_local(backpressure::run(server.clone()));
         spawn_local(barrier::run(server.clone()));
         spawn_local(repair::run(server.clone()));
         spawn_local(maintenance::run(server.clone()));
