@@ -9,6 +9,11 @@ use std::ops::Range;
 
 /// The number of rows and topics that one transaction visits.
 const STEP_WORK: usize = 8_192;
+/// Each multiple of this size counts as a further row. SQLite logs every page that a transaction changes or moves, and
+/// that log must fit on a disk that the archive has filled.
+const BYTES_PER_WORK: usize = 256;
+/// A range with any deleted row changes at least one page.
+const RANGE_WORK: usize = 4_096 / BYTES_PER_WORK;
 
 impl Store {
     /// Makes the purge of the current policy spare the rows that the retention of `other` keeps.
@@ -37,7 +42,7 @@ impl Store {
                     break;
                 };
                 for range in store.exclusions.of(&name) {
-                    work -= store.delete_first(topic, range, work)?;
+                    work = work.saturating_sub(store.delete_first(topic, range, work)?);
                 }
                 if work > 0 {
                     store.remove_if_empty(topic, &name)?;
@@ -52,14 +57,21 @@ impl Store {
         Ok(self.purge_from.is_some())
     }
 
-    /// Deletes up to `count` rows from the start of `range`, and returns their number.
-    fn delete_first(&mut self, topic: i64, range: Range<i64>, count: usize) -> rusqlite::Result<usize> {
+    /// Deletes rows from the start of `range` until none is left or `work_max` is reached, and returns the work done.
+    fn delete_first(&mut self, topic: i64, range: Range<i64>, work_max: usize) -> rusqlite::Result<usize> {
         let mut first = self.connection.prepare_cached(
-            "SELECT arrived_ms, id, checksum FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ?
-             ORDER BY arrived_ms, id LIMIT ?",
+            "SELECT arrived_ms, id, checksum, length(payload) FROM messages
+             WHERE topic_id = ? AND arrived_ms >= ? AND arrived_ms < ? ORDER BY arrived_ms, id",
         )?;
-        let rows = first.query_map([topic, range.start, range.end, count as i64], |row| row.try_into())?;
-        let rows: Vec<(i64, i64, i64)> = rows.collect::<Result<_, _>>()?;
+        let mut found = first.query([topic, range.start, range.end])?;
+        let (mut rows, mut work) = (Vec::<(i64, i64, i64)>::new(), 0);
+        while work < work_max
+            && let Some(row) = found.next()?
+        {
+            rows.push(row.try_into()?);
+            work += 1 + row.get::<_, u32>(3)? as usize / BYTES_PER_WORK;
+        }
+        drop(found);
         let Some(&(last_ms, last_id, _)) = rows.last() else { return Ok(0) };
         for (arrived_ms, _, checksum) in &rows {
             self.changed_hours.entry(arrived_ms / HOUR_MS).or_default().add(Digest(-1, -checksum));
@@ -67,7 +79,7 @@ impl Store {
         let delete =
             "DELETE FROM messages WHERE topic_id = ? AND arrived_ms >= ? AND (arrived_ms, id) <= (?, ?)";
         self.connection.prepare_cached(delete)?.execute([topic, range.start, last_ms, last_id])?;
-        Ok(rows.len())
+        Ok(work + RANGE_WORK)
     }
 
     fn remove_if_empty(&mut self, topic: i64, name: &str) -> rusqlite::Result<()> {
