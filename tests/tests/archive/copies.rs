@@ -3,6 +3,7 @@
 use super::{await_copies, exported, numbers, publish, start};
 use std::fs;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use tests::{Client, Cluster, ConnectExt as _, eventually, poll_until, return_code, v5};
 
 fn file_of(nodes: &Cluster, node: u8) -> PathBuf {
@@ -134,6 +135,7 @@ fn at_its_budget_the_archive_has_a_gap_and_an_offline_logger_loses_nothing() {
 fn a_deletion_reaches_a_stopped_copy_and_removing_a_filter_deletes_nothing() {
     let mut nodes = start(3, "");
     publish(&nodes, 1, 0..70, 1);
+    let published_at = Instant::now();
     await_copies(&nodes, 1, 3, 70);
     nodes.stop(3);
     nodes.run("archive --config 1.toml delete lab/0").assert_error(2, "--yes");
@@ -144,7 +146,9 @@ fn a_deletion_reaches_a_stopped_copy_and_removing_a_filter_deletes_nothing() {
     await_copies(&nodes, 1, 3, 60);
     assert_eq!(exported(&nodes, 3), Vec::from_iter((0..70).filter(|number| number % 7 != 0)));
 
-    nodes.run("archive --config 1.toml add lab/# --keep 1s").assert_error(2, "older than 1 s");
+    // The command asks only if it would delete readings.
+    eventually(|| published_at.elapsed() > Duration::from_secs(1));
+    nodes.run("archive --config 1.toml add lab/# --keep 1s").assert_error(2, "delete 60 readings");
     nodes.succeed("archive --config 1.toml add lab/# --keep 1s --yes");
     await_copies(&nodes, 1, 3, 0);
 }
