@@ -12,6 +12,7 @@ pub(crate) mod browse;
 pub(crate) mod diagnostics;
 pub(crate) mod latency_budget;
 mod open_error;
+mod read_rules;
 mod view;
 
 pub use open_error::OpenError;
@@ -65,6 +66,7 @@ pub struct Node {
     routing: Box<dyn Architecture>,
     commands: admin::Commands,
     bridges: Bridges,
+    read_rules: read_rules::Review,
 }
 
 /// Opens a node on the data recovered from its disk.
@@ -248,8 +250,8 @@ impl Node {
         gateway: Gateway,
         routing: Box<dyn Architecture>,
     ) -> Self {
-        let (commands, bridges) = Default::default();
-        Node { id, started: now, time_at_start, now, gateway, routing, commands, bridges }
+        let (commands, bridges, read_rules) = Default::default();
+        Node { id, started: now, time_at_start, now, gateway, routing, commands, bridges, read_rules }
     }
 
     /// Restricts each user to its own client identifiers. Call this before the first client

@@ -352,6 +352,16 @@ pub enum Event {
         /// The client identifier or the shared subscription that owns the queue.
         queue: ByteString,
     },
+    /// A queued message was withheld and kept, because its subscriber has lost the permission to read it. Reported
+    /// again for each connection.
+    Locked {
+        /// The subscriber.
+        client_id: ByteString,
+        /// The message's topic.
+        topic: ByteString,
+        /// The message's payload.
+        payload: Bytes,
+    },
 }
 
 /// The identity of a client, as far as it is known.

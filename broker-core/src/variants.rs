@@ -80,6 +80,7 @@ variants! {
     AdminOp {
         ChangeSettings = "a cluster changes its settings with `MetaOp::Settings`",
         MarkArchive = "the archive runs in the operations campaign",
+        DeleteOwnedSession = "the simulator removes no users",
         DeleteSession, DeleteSessionsOf, Barrier, Restore(op), ForgetExchanges, VerifyEpoch,
     }
     RestoreOp { Query, Begin, Abort, Load, Finish, }
@@ -126,6 +127,7 @@ variants! {
         StoreDeadLetter = "the simulated operator skips no message",
         SkipMessage = "the simulated operator skips no message",
         MarkArchive = "the archive runs in the operations campaign",
+        DeleteOwnedSession = "the simulator removes no users",
         ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
         DiscardDeadLetter,
     }

@@ -84,7 +84,7 @@ const TESTS = {
     const second = await cluster.accepted("a", changed);
 
     await page.click("Remove", user.username);
-    await page.shows(user.username);
+    await page.shows(user.username, "sessions with 0 queued messages");
     await page.submit("Remove user");
     await second.closes();
     assert.equal(await cluster.refused("a", { ...changed, node: 3 }), BAD_PASSWORD);
@@ -295,7 +295,7 @@ const TESTS = {
     await page.escape();
 
     await page.click("Remove", topic);
-    await page.shows(topic, id);
+    await page.shows("Remove the rule?", topic, id);
     await page.submit("Remove rule");
     await eventually("the publish is allowed", () => client.publish(topic, ""));
   },
@@ -452,6 +452,7 @@ const TESTS = {
     // The replicated rule that allows everything would precede the rule of the file.
     await page.click("Rules");
     await page.click("Remove", "#");
+    await page.shows("It is the last rule");
     await page.submit("Remove rule");
     await eventually("the publish is denied", async () => !(await client.publish("file/rule", "")));
     const rule = `[[acl]]\naccess = "allow"\naction = "all"\nfilter = "file/#"\n`;

@@ -10,6 +10,7 @@ pub use crate::membership::settings::{
     SETTINGS_BYTES_MAX, SETTINGS_TOTAL_BYTES_MAX, Settings, SettingsChange,
 };
 pub use crate::message::Message;
+pub use crate::shard::state::locks::PermissionsOf;
 pub use error::AdminError;
 
 use crate::base::ids::{ConnId, Incarnation, Index, NodeId, ShardId};
@@ -42,6 +43,13 @@ pub enum Command {
     },
     /// Like [`Command::DeleteSession`], for all sessions that a user owns.
     DeleteSessionsOf {
+        /// The user name.
+        user: ByteString,
+    },
+    /// Like [`Command::DeleteSession`], but only if the session belongs to `user`.
+    DeleteOwnedSession {
+        /// The client identifier.
+        client_id: ByteString,
         /// The user name.
         user: ByteString,
     },
@@ -146,6 +154,10 @@ pub trait Admin {
     fn ignore_credentials(&mut self, conn: ConnId);
     /// Sets whether all clients are refused with 0x88 (server unavailable) because a restore is expected.
     fn set_awaiting_restore(&mut self, is_awaiting: bool);
-    /// Takes the owners of sessions for which a CONNECT was refused because it came from a different user.
-    fn take_blocking_owners(&mut self) -> Vec<ByteString>;
+    /// Takes the sessions on which the clean start of another user was refused, as client identifier and owner.
+    fn take_blocking_sessions(&mut self) -> Vec<(ByteString, ByteString)>;
+    /// Updates the stored read rules of a limited number of disconnected sessions, and continues with the next ones
+    /// in the next call. Call it periodically, and after a change of the access rules or the users. If it returns
+    /// true, the driver must run an event-loop turn.
+    fn review_absent_sessions(&mut self, now: Instant, current: PermissionsOf<'_>) -> bool;
 }

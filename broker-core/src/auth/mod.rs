@@ -179,6 +179,7 @@ impl Permissions {
         let relevant = || self.rules.iter().filter(|rule| rule.action == Action::Subscribe);
         let cause = match relevant().find(|rule| covers(&rule.filter, filter)) {
             Some(rule) => format!("the deny rule for {:?} matches", rule.filter.as_str()),
+            None if self.rules.is_empty() => "no rule matches".to_owned(),
             None => "no rule covers the whole filter".to_owned(),
         };
         let mut earlier = relevant().take_while(|rule| !covers(&rule.filter, filter));

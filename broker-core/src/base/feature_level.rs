@@ -156,6 +156,8 @@ impl FeatureLevel {
     /// A rule for silent topics can exclude topics.
     #[doc(hidden)]
     pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;
+    /// Withdrawing a read permission locks the queued messages instead of dropping them.
+    pub(crate) const LOCKED_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
 
     /// A recording subscription does not get a bridge's copy of the current retained message.
     pub(crate) const UNRECORDED_COPIES: FeatureLevel = FeatureLevel::SEVENTH;

@@ -4,7 +4,7 @@
 use super::Node;
 use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
 use crate::admin::{
-    Admin, AdminError, Command, Outcome, ReadBarrier, RequestId, SETTINGS_BYTES_MAX, Settings,
+    Admin, AdminError, Command, Outcome, PermissionsOf, ReadBarrier, RequestId, SETTINGS_BYTES_MAX, Settings,
 };
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
@@ -24,6 +24,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 const HAS_BACKEND: &str = "every architecture that a node opens supports administration";
+
+/// A request number that no command has, so that its responses are discarded.
+const NO_COMMAND: u64 = 0;
 
 /// The administrative interface of `broker`, if it is a [`Node`].
 pub fn of(broker: &dyn Broker) -> Option<&dyn Admin> {
@@ -120,8 +123,25 @@ impl Admin for Node {
         self.gateway.admission.set_awaiting_restore(is_awaiting);
     }
 
-    fn take_blocking_owners(&mut self) -> Vec<ByteString> {
-        self.gateway.admission.take_blocking_owners()
+    fn take_blocking_sessions(&mut self) -> Vec<(ByteString, ByteString)> {
+        self.gateway.admission.take_blocking_sessions()
+    }
+
+    fn review_absent_sessions(&mut self, now: Instant, current: PermissionsOf<'_>) -> bool {
+        let updates = self.read_rules.step(self.routing.led_machines(), current);
+        if updates.is_empty() {
+            return false;
+        }
+        self.advance_to(now);
+        let backend = self.routing.admin_mut().expect(HAS_BACKEND);
+        for update in updates {
+            // The next review repeats the updates that were refused or lost.
+            if backend.submit(NO_COMMAND, update, &mut self.gateway).is_err() {
+                break;
+            }
+        }
+        self.settle();
+        true
     }
 
     fn disconnect(&mut self, now: Instant, conn: ConnId) {
@@ -209,6 +229,12 @@ impl Node {
             }
             Command::DeleteSession { client_id } => {
                 vec![to_shard(placement.session_shard(&client_id), AdminOp::DeleteSession(client_id))]
+            }
+            Command::DeleteOwnedSession { client_id, user } => {
+                vec![to_shard(
+                    placement.session_shard(&client_id),
+                    AdminOp::DeleteOwnedSession { client_id, user },
+                )]
             }
             Command::Backup(BackupRequest::RequireAnnotations)
                 if !self.gateway.turn().annotator.is_supported() =>

@@ -91,6 +91,11 @@ impl<'n> Browser<'n> {
         self.shards.iter().flat_map(|&(state, _)| state.absent_recorders())
     }
 
+    /// The clients and shared subscriptions whose queue a withdrawal of access has locked, with repeats.
+    pub fn locked_queues(&self) -> impl Iterator<Item = String> {
+        self.shards.iter().flat_map(|&(state, _)| state.locked_queues())
+    }
+
     /// The queued messages at which connections have ended. A session has up to one in each shard.
     pub fn stuck_messages(&self) -> impl Iterator<Item = StuckMessage<'n>> {
         self.shards.iter().flat_map(|&(state, _)| state.stuck_messages())

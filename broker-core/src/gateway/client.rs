@@ -8,7 +8,7 @@ use super::connection::{Conn, ConnState};
 use super::flow_control::backpressure::Pause;
 use super::flow_control::memory_pressure::LoadShedder;
 use super::inbound::order::{CloseCause, HELD_MAX};
-use super::intent::{Intent, IntentQueue};
+use super::intent::IntentQueue;
 use super::outbound::delivery_cursor::PacketIdRanges;
 use super::outbound::progress_schedule::ProgressSchedule;
 use super::stats::counters::TrafficCounters;
@@ -23,7 +23,6 @@ use crate::base::time::Instant;
 use crate::codec::ReasonCode;
 use crate::codec::packet::Packet;
 use crate::event::{Event, IncidentKind};
-use crate::shard::ReadRules;
 use crate::view::Direction;
 use bytestring::ByteString;
 use std::cell::Cell;
@@ -128,29 +127,6 @@ impl Client<'_> {
     pub(super) fn propose_progress(&mut self) {
         if let Some(connected) = self.conn.connected_mut() {
             self.shared.intents.extend(connected.take_progress());
-        }
-    }
-
-    /// Prepares for a shared subscription by reporting the client's read permissions to the shards,
-    /// which need them to choose a group member that may read each message.
-    pub(super) fn join_group(&mut self) {
-        let connected = self.connected();
-        let is_first = !std::mem::replace(&mut connected.cold.has_joined_group, true);
-        // Shards assume that a new session may read every topic, so a new session without read
-        // restrictions has nothing to report.
-        if is_first && (connected.is_resumed || ReadRules::of(&connected.permissions).is_some()) {
-            self.report_read_rules();
-        }
-    }
-
-    /// Reports the client's read permissions to the routing layer, if its session may have a shared
-    /// subscription.
-    pub(super) fn report_read_rules(&mut self) {
-        let Some(connected) = self.conn.connected().filter(|_| !self.conn.is_peer) else { return };
-        let is_joining = connected.cold.has_joined_group;
-        if is_joining || connected.is_resumed {
-            let (conn, session, permissions) = (self.id, connected.session, connected.permissions.clone());
-            self.shared.intents.push(Intent::ReadRules { conn, session, permissions, is_joining });
         }
     }
 

@@ -238,8 +238,8 @@ pub(crate) struct ColdState {
     pub(crate) suback_barrier: Option<Box<SubackBarrier>>,
     pub(crate) response_barrier: Option<Box<ResponseBarrier>>,
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
-    /// Whether the connection has asked for a shared subscription.
-    pub(crate) has_joined_group: bool,
+    /// Whether the shards must store the read rules, even if the subscription that needs them is not applied yet.
+    pub(crate) shares_read_rules: bool,
     /// Whether [`Event::OriginTimeIgnored`](crate::event::Event::OriginTimeIgnored) has been reported.
     pub(crate) has_ignored_origin_time: bool,
     /// Whether a full queue has refused a publish of this clean MQTT 5.0 session.
@@ -271,7 +271,7 @@ impl Empty for ColdState {
         suback_barrier: None,
         response_barrier: None,
         refusals: LazyBox::empty(),
-        has_joined_group: false,
+        shares_read_rules: false,
         has_ignored_origin_time: false,
         has_met_full_queue: false,
         retransmits_first: false,

@@ -1,10 +1,14 @@
-//! Updates the permissions of connected clients, and reports read permissions to the shards, which
-//! need them to choose a member of a shared subscription.
+//! Updates the permissions of connected clients, and reports read permissions to the shards, which need them to
+//! choose a member of a shared subscription and to lock a backlog.
 
 use super::Gateway;
+use super::client::Client;
 use super::connection::ConnState;
+use super::intent::Intent;
+use super::outbound::delivery_cursor::DeliveryCursor;
 use crate::api::Connected;
 use crate::auth::{Decision, Permissions, login_name};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::shard::{Attachment, Owner, ReadRules};
@@ -35,7 +39,7 @@ impl Gateway {
     }
 
     /// Replaces a client's permissions; `None` closes its connection. Its subscriptions remain, and
-    /// messages that it may no longer read are filtered out at delivery. A client that loses the right to a
+    /// messages that it may no longer read are locked or skipped at delivery. A client that loses the right to a
     /// recorded filter is disconnected, because MQTT has no other way to tell it.
     pub fn set_permissions(&mut self, id: ConnId, permissions: Option<Arc<Permissions>>) {
         let Some(permissions) = permissions else {
@@ -53,6 +57,9 @@ impl Gateway {
                     |it| connected.permissions.allows_filter(it) && !permissions.allows_filter(it);
                 let ends_recording = connected.cold.recorded_filters.iter().any(is_revoked);
                 connected.permissions = permissions;
+                if has_changed {
+                    connected.cursors.iter_mut().for_each(DeliveryCursor::on_read_rules_changed);
+                }
                 if ends_recording {
                     self.close(
                         id,
@@ -60,7 +67,7 @@ impl Gateway {
                         "the access rules no longer allow a recorded filter",
                     );
                 } else if has_changed && let Some(mut client) = self.client(id) {
-                    client.report_read_rules();
+                    client.on_read_rules_changed();
                 }
             }
             Some(ConnState::Attaching(attaching)) => attaching.permissions = permissions,
@@ -80,5 +87,63 @@ impl Gateway {
     pub fn users(&self) -> Vec<(Attachment, Owner)> {
         let established = self.conns.iter().filter_map(|(_, conn)| conn.established());
         established.map(|connected| (connected.session, Owner::clone(&connected.user))).collect()
+    }
+}
+
+impl Client<'_> {
+    /// Whether the cluster locks a backlog whose read permission is withdrawn.
+    pub(super) fn locks_backlogs(&self) -> bool {
+        self.shared.turn.annotator.level >= FeatureLevel::LOCKED_QUEUES
+    }
+
+    /// Reports the client's read permissions before a subscription, if the shards need them and may lack them.
+    pub(super) fn prepare_subscription(&mut self, is_shared: bool) {
+        let locks_backlogs = self.locks_backlogs();
+        let connected = self.connected();
+        let is_restricted = || ReadRules::of(&connected.permissions).is_some();
+        // Shards assume that a new session may read every topic. A cluster has got the rules of a resumed session
+        // with queues when it connected.
+        let is_needed = match is_shared {
+            true => connected.is_resumed || is_restricted(),
+            false => {
+                locks_backlogs
+                    && connected.durable
+                    && !(connected.is_resumed && connected.cursors.has_pushed_queues())
+                    && !connected.cold.shares_read_rules
+                    && is_restricted()
+            }
+        };
+        if is_needed {
+            self.share_read_rules();
+        } else if is_shared {
+            connected.cold.shares_read_rules = true;
+        }
+    }
+
+    /// Makes the shards store the client's read permissions, unless this connection has already done so.
+    pub(super) fn share_read_rules(&mut self) {
+        if !std::mem::replace(&mut self.connected().cold.shares_read_rules, true) {
+            self.report_read_rules();
+        }
+    }
+
+    /// Reports the client's read permissions to the routing layer, if its session may have a subscription that
+    /// needs them.
+    pub(super) fn report_read_rules(&mut self) {
+        let Some(connected) = self.conn.connected().filter(|_| !self.conn.is_peer) else { return };
+        let is_joining = connected.cold.shares_read_rules;
+        if is_joining || connected.is_resumed {
+            let (conn, session, permissions) = (self.id, connected.session, connected.permissions.clone());
+            self.shared.intents.push(Intent::ReadRules { conn, session, permissions, is_joining });
+        }
+    }
+
+    fn on_read_rules_changed(&mut self) {
+        let locks_backlogs = self.locks_backlogs();
+        if let Some(connected) = self.conn.connected_mut().filter(|it| locks_backlogs && it.durable) {
+            connected.cold.shares_read_rules = true;
+            self.schedule_delivery();
+        }
+        self.report_read_rules();
     }
 }

@@ -191,14 +191,14 @@ pub enum Op {
         /// The packet identifier.
         id: PacketId,
     },
-    /// Sets the topics that a session may read. The shard stores these rules only if the session
-    /// has a shared subscription or is about to get one.
+    /// Sets the topics that a session may read. The shard stores these rules only if the session has a shared
+    /// subscription or a durable one, or is about to get one.
     SetReadRules {
         /// The session and its current connection.
         session: Attachment,
         /// The rules. `None` allows every topic.
         rules: Option<Rc<ReadRules>>,
-        /// Whether the connection has requested a shared subscription. If so, the rules are stored
+        /// Whether the connection has requested such a subscription. If so, the rules are stored
         /// even though the entry that adds the subscription may not be applied yet.
         is_joining: bool,
     },
@@ -248,12 +248,20 @@ impl Op {
             Op::Will(_) => FeatureLevel::LATE_WILLS,
             Op::Suspension(_) => FeatureLevel::SUSPENSIONS,
             Op::Retained(_) => FeatureLevel::RETAINED_CURSORS,
+            Op::Progress { .. } | Op::ProgressBatch(_)
+                if self.progress().flat_map(|(_, steps)| steps).any(|(_, step)| step.is_lock_step()) =>
+            {
+                FeatureLevel::LOCKED_QUEUES
+            }
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::READ_RULES
             }
             Op::Backlog(op) => op.level(),
             Op::SetReadRules { .. } => FeatureLevel::READ_RULES,
             Op::Admin(op) if matches!(**op, AdminOp::MarkArchive { .. }) => FeatureLevel::ARCHIVE,
+            Op::Admin(op) if matches!(**op, AdminOp::DeleteOwnedSession { .. }) => {
+                FeatureLevel::LOCKED_QUEUES
+            }
             Op::Admin(_) => FeatureLevel::ADMINISTRATION,
             Op::Connection(_) => FeatureLevel::CONNECTION_REPORTS,
             Op::ProgressBatch(_) => FeatureLevel::PROGRESS_BATCHES,
@@ -413,9 +421,21 @@ pub enum DeliveryStep {
     /// The client is not authorized to read this message of a shared subscription, so the shard
     /// reassigns the message to another member.
     Declined,
+    /// The client's permission to read this message was withdrawn after it was queued, so the shard sets it aside.
+    Locked,
+    /// Precedes `Unlock`. The gateway will not send the messages from this position up to that of `Unlock`.
+    Requeue,
+    /// The client's permissions have changed. The shard appends the locked messages at this position or later, and
+    /// moves the unsent ones behind them.
+    Unlock,
 }
 
 impl DeliveryStep {
+    /// Whether the step locks or unlocks messages, and thus completes no delivery.
+    pub(super) fn is_lock_step(self) -> bool {
+        matches!(self, DeliveryStep::Locked | DeliveryStep::Requeue | DeliveryStep::Unlock)
+    }
+
     /// Adapts the delivery outcomes `steps` to the cluster's feature level. Below level 3, a shard
     /// cannot reassign a shared subscription's declined message to another member, so `Declined`
     /// becomes `Done`.

@@ -1,6 +1,7 @@
 //! The state that a topic's shard holds for a session that subscribes to its topics or publishes
 //! QoS 2 messages to them.
 
+pub(super) mod locks;
 pub(super) mod overflow;
 pub(super) mod recordings;
 pub(super) mod retired;
@@ -11,7 +12,7 @@ use super::deadlines::{Deadlines, TOMBSTONE_TTL, Timeout};
 use super::entry::{Attachment, QueueLimits};
 use super::message_store::MessageStore;
 use super::peer::Sent;
-use super::queue::{Queue, Queued, Slot};
+use super::queue::{DENIED_MARK, Queue, Queued, Slot};
 use super::request_id::GatewayId;
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
@@ -26,6 +27,7 @@ use crate::message::Message;
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
+use locks::Lock;
 use recordings::Recordings;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,12 +175,14 @@ pub(super) struct Participants {
     pub(super) full_sessions: Vec<Incarnation>,
     pub(super) suspensions: Suspensions,
     pub(super) recordings: Recordings,
+    pub(super) locks: SharedMap<Incarnation, Lock>,
 }
 
 impl Participants {
     pub(super) fn new() -> Self {
-        let (by_session, tombstones, routes, full_sessions, suspensions, recordings) = Default::default();
-        Participants { by_session, tombstones, routes, full_sessions, suspensions, recordings }
+        let (by_session, tombstones, routes, full_sessions, suspensions, recordings, locks) =
+            Default::default();
+        Participants { by_session, tombstones, routes, full_sessions, suspensions, recordings, locks }
     }
 
     /// Builds the subscription index from `by_session`, and schedules the removal of the tombstones
@@ -311,6 +315,7 @@ impl Participants {
     pub(super) fn remove(&mut self, session: Incarnation) -> Option<Participant> {
         self.suspensions.remove(session);
         self.recordings.gaps.remove(&session);
+        self.locks.remove(&session);
         self.by_session.remove(&session)
     }
 
@@ -460,11 +465,14 @@ impl Participants {
     ) -> bool {
         let size = messages.resident_size(offset);
         let limits = self.limits_for(&recipient, messages, limits);
+        // No message gives way to one that may never be delivered, and a locked backlog gives way to none.
+        let keeps_oldest = recipient.group.is_some()
+            || recipient.subscription_ids.last() == Some(&DENIED_MARK)
+            || self.is_locked(recipient.session);
         let Some(participant) = self.get_mut(recipient.session) else { return false };
         let (count, bytes) = participant.queue.backlog();
         if overflow::is_full((count.into(), bytes), size, &limits, messages)
-            && (recipient.group.is_some()
-                || !overflow::drop_oldest(participant, size, messages, &limits, effects))
+            && (keeps_oldest || !overflow::drop_oldest(participant, size, messages, &limits, effects))
         {
             let client_id = Some(participant.client_id.clone());
             let message = messages.get(offset).clone();
@@ -552,5 +560,6 @@ impl Participants {
         let has_queues = self.recordings.gaps.iter().all(|(session, _)| self.get(*session).is_some());
         assert!(has_queues, "an unreported gap outlived its session");
         self.check_suspensions();
+        self.check_locks();
     }
 }

@@ -17,7 +17,15 @@ use crate::codec::packet::QoS;
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
 use slots::Slots;
+use std::ops::Range;
 use std::rc::Rc;
+
+/// The last subscription identifier of a message that its recipient was not allowed to read when it was queued. It is
+/// never sent. Queues and backups store it, so it must not change.
+pub(super) const DENIED_MARK: u32 = 262_144_002;
+
+/// The number of positions that [`Queue::requeue_behind`] unpacks at a time.
+const REQUEUE_CHUNK: usize = 8_192;
 
 /// A message queued for one session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +42,18 @@ pub struct Queued {
     /// The shared subscription that matched, if any, through which the message can be reassigned to
     /// another member.
     pub group: Option<Rc<TopicFilter>>,
+}
+
+impl Queued {
+    /// Whether the recipient was not allowed to read the message when it was queued.
+    pub(crate) fn was_denied(&self) -> bool {
+        self.subscription_ids.last() == Some(&DENIED_MARK)
+    }
+
+    /// The subscription identifiers that the client is sent.
+    pub(crate) fn client_subscription_ids(&self) -> &[u32] {
+        self.subscription_ids.strip_suffix(&[DENIED_MARK]).unwrap_or(&self.subscription_ids)
+    }
 }
 
 /// The committed delivery state of a queue position.
@@ -195,6 +215,39 @@ impl Queue {
         });
         self.advance_base();
         taken
+    }
+
+    /// Appends the messages of `first`, at `start` or later, and then moves the messages in the `moved` ranges
+    /// behind them. No position is reused, so a late progress report cannot complete another message. Messages of
+    /// shared subscriptions stay, because their assignments refer to their positions.
+    pub(super) fn requeue_behind(
+        &mut self,
+        mut first: Queue,
+        start: Position,
+        moved: impl IntoIterator<Item = Range<Position>>,
+        bytes: impl Fn(&Queued) -> u64,
+    ) {
+        let end = self.tail();
+        while !self.try_continue_at(start) && self.tail() < start {
+            self.push_without_message(false);
+        }
+        for (queued, _) in first.drain() {
+            let size = bytes(&queued);
+            self.push(queued, size);
+        }
+        for range in moved {
+            let end = range.end.min(end).0;
+            for from in (range.start.max(self.base).0..end).step_by(REQUEUE_CHUNK) {
+                let to = end.min(from + REQUEUE_CHUNK as u64);
+                let slots = self.scan(Position(from)).take_while(|(position, _)| position.0 < to);
+                let own = slots.filter(|(_, slot)| matches!(slot, Slot::Waiting(it) if it.group.is_none()));
+                let positions: Vec<Position> = own.map(|(position, _)| position).collect();
+                for queued in self.discard(&positions, &bytes) {
+                    let size = bytes(&queued);
+                    self.push(queued, size);
+                }
+            }
+        }
     }
 
     fn advance_base(&mut self) {

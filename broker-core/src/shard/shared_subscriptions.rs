@@ -1,6 +1,7 @@
 //! Shared subscriptions: each message goes to one member of each group that matches. \[MQTT-4.8.2\]
 
 pub(super) mod dispatch;
+mod locks;
 pub(super) mod peers;
 pub(super) mod queues;
 pub(super) mod window;
@@ -62,13 +63,15 @@ pub(super) struct Groups {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct SharedSubscriptions {
     groups: Groups,
-    /// The rules of the members that may not read every topic.
+    /// The rules of the members and of the durable subscribers that may not read every topic.
     read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
     /// The members whose sessions end with their connections, from feature level 7 on.
     pub(super) clean_members: SharedMap<Incarnation, ()>,
     pub(super) queues: GroupQueues,
     /// Whether the shard has reached [`FeatureLevel::QOS0_FOR_ALL_QUEUES`].
     pub(super) queues_for_qos0_groups: bool,
+    /// Whether the shard has reached [`FeatureLevel::LOCKED_QUEUES`].
+    pub(super) locks_backlogs: bool,
     /// An index of the groups' filters.
     routes: SubscriptionTrie<TopicFilter, ()>,
     /// The shards that divide a member's [`window`]. `None` below feature level 5.
@@ -87,6 +90,7 @@ impl SharedSubscriptions {
             clean_members: SharedMap::new(),
             queues: GroupQueues::default(),
             queues_for_qos0_groups: false,
+            locks_backlogs: false,
             routes,
             placement: None,
         }
@@ -96,6 +100,7 @@ impl SharedSubscriptions {
         SharedSubscriptions {
             queues,
             queues_for_qos0_groups: level >= FeatureLevel::QOS0_FOR_ALL_QUEUES,
+            locks_backlogs: level >= FeatureLevel::LOCKED_QUEUES,
             ..self
         }
     }
@@ -194,7 +199,7 @@ impl SharedSubscriptions {
         }
     }
 
-    fn may_read(&self, session: Incarnation, topic: &TopicName) -> bool {
+    pub(super) fn may_read(&self, session: Incarnation, topic: &TopicName) -> bool {
         self.read_rules.get(&session).is_none_or(|rules| rules.allow(topic))
     }
 

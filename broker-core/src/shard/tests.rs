@@ -3,6 +3,7 @@ use super::admin::tests::settings_change;
 use super::connection_op::ConnectionOp;
 use super::downtime::DowntimeOp;
 use super::late_wills::{RetainedWrites, WillOp, WillTimes};
+use super::participant::locks::Lock;
 use super::participant::recordings::UnreportedGap;
 use super::participant::suspension::Suspensions;
 use super::peer::PeerOp;
@@ -183,6 +184,14 @@ fn op_and_verdict_encodings_are_stable() {
         ("AskTaken", Op::AskTaken { session, id: PacketId::new(7).expect("not zero") }),
         ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
         ("Declined", Op::Progress { session, steps: vec![(Position(7), DeliveryStep::Declined)] }),
+        ("Locked", Op::Progress { session, steps: vec![(Position(7), DeliveryStep::Locked)] }),
+        (
+            "Unlock",
+            Op::Progress {
+                session,
+                steps: vec![(Position(7), DeliveryStep::Requeue), (Position(300), DeliveryStep::Unlock)],
+            },
+        ),
         ("ProgressBatch", Op::ProgressBatch(vec![(session, vec![(Position(7), DeliveryStep::Done)])])),
     ];
     check_golden_nested("Op", &new);
@@ -205,6 +214,7 @@ fn op_and_verdict_encodings_are_stable() {
     suspensions.alive_from.insert(NodeId(2), 3);
     suspensions.pushed_end.insert(session.incarnation, Position(7));
     check_golden_nested("Suspensions", &[("state", suspensions)]);
+    check_golden_nested("Lock", &[("state", Lock { earlier: read_rules(), until: Position(300) })]);
     let mut times = WillTimes::default();
     times.on_closed(session.incarnation, at, true);
     times.on_alive(GatewayId::default(), at);

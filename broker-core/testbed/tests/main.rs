@@ -15,6 +15,7 @@ mod federated_links;
 mod federated_timeouts;
 mod group_queues;
 mod leadership_transfer;
+mod locked_queues;
 mod lost_gateway;
 mod packet_order;
 mod presence;

@@ -108,6 +108,10 @@ impl fmt::Display for What {
                 write!(f, "node {node} reports Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
                 write!(f, "payload: {:?}, reason: {reason:?} }}", PayloadPrefix(payload))
             }
+            What::Broker { node, event: Event::Locked { client_id, topic, payload } } if !f.alternate() => {
+                write!(f, "node {node} reports Locked {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
+                write!(f, "payload: {:?} }}", PayloadPrefix(payload))
+            }
             // Show the meta group's shard id as `META`. Changing its `Debug` output instead would change the
             // trace hash, which covers that output.
             What::Broker { node, event } => {

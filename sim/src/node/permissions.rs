@@ -4,6 +4,7 @@ use crate::history::ClientNo;
 use crate::scenario::Scenario;
 use broker_core::auth::{Credentials, Decision};
 use broker_core::ids::ConnId;
+use broker_core::internal::admin;
 use broker_core::time::Instant;
 use broker_core::{Broker, Input};
 use std::collections::{BTreeMap, VecDeque};
@@ -16,6 +17,8 @@ pub(super) struct Permissions {
     /// The number of the scenario's ACL versions that had taken effect when the permissions were last
     /// updated.
     lists: usize,
+    /// The start of the latest ACL version for which a turn has been scheduled.
+    awaited: Option<Instant>,
 }
 
 impl Permissions {
@@ -40,14 +43,21 @@ impl Permissions {
         }
     }
 
-    /// Updates the permissions of connected clients if a new ACL has taken effect since the last call. This
-    /// models an operator who reloads the rules of a running node.
+    /// Returns the start of the next ACL version once, because an idle node needs a turn to apply it.
+    pub(super) fn take_next_change(&mut self, scenario: &Scenario, now: Instant) -> Option<Instant> {
+        let next = scenario.acl.iter().map(|list| list.from).filter(|from| *from > now).min()?;
+        (self.awaited.replace(next) != Some(next)).then_some(next)
+    }
+
+    /// Updates the permissions of all sessions if a new ACL has taken effect since the last call. This models an
+    /// operator who reloads the rules of a running node. `local_now` is the time on the node's clock.
     pub(super) fn review(
         &mut self,
         broker: &mut dyn Broker,
         inbox: &mut VecDeque<Input>,
         scenario: &Scenario,
         now: Instant,
+        local_now: Instant,
     ) {
         let lists = scenario.acl.iter().filter(|list| list.from <= now).count();
         if std::mem::replace(&mut self.lists, lists) == lists {
@@ -65,6 +75,12 @@ impl Permissions {
         self.clients.retain(|conn, _| connected.contains(conn) || arriving.contains(conn));
         for (conn, client) in self.clients.iter().filter(|(conn, _)| connected.contains(conn)) {
             broker.set_permissions(*conn, Some(Arc::new(scenario.permissions(*client, now))));
+        }
+        if let Some(admin) = admin::of_mut(broker) {
+            admin.review_absent_sessions(local_now, &|client_id, _| {
+                let index = scenario.clients.iter().position(|client| client.client_id == client_id)?;
+                Some(Arc::new(scenario.permissions(ClientNo(index as u32), now)))
+            });
         }
     }
 }

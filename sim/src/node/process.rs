@@ -289,7 +289,18 @@ impl Process {
             self.schedule_sync(cx);
             return Ok(());
         }
-        guarded(|| self.permissions.review(&mut *self.broker, &mut self.inbox, cx.scenario, cx.now()))?;
+        guarded(|| {
+            self.permissions.review(
+                &mut *self.broker,
+                &mut self.inbox,
+                cx.scenario,
+                cx.now(),
+                cx.local_now(),
+            );
+        })?;
+        if let Some(at) = self.permissions.take_next_change(cx.scenario, cx.now()) {
+            cx.schedule_at(at, NodeEvent::Turn);
+        }
         match self.cpu.take() {
             None => self.turn(cx, None, network),
             Some(mut cpu) => {

@@ -9,6 +9,7 @@ pub(super) fn trace_event(context: &mut SimContext, index: u64, event: &Event) {
         // Avoids `Debug` formatting for `Durable`, which is frequent, and `Dropped`, which is long.
         Event::Durable { write } => context.trace("durable", &[index, write.0], b""),
         Event::Dropped { reason, payload, .. } => context.trace("dropped", &[index, *reason as u64], payload),
+        Event::Locked { payload, .. } => context.trace("locked", &[index], payload),
         event => context.trace("event", &[index], format!("{event:?}").as_bytes()),
     }
 }

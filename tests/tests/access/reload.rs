@@ -1,7 +1,7 @@
 //! Tests `quorate config reload`, and the sessions of users who leave the password file.
 
-use super::{ACCEPTED, configure, login, resume};
-use tests::{Client, ConnectExt as _, Workdir, eventually, is_admitted, v3};
+use super::{ACCEPTED, NOT_AUTHORIZED, configure, login, resume};
+use tests::{Client, ConnectExt as _, Workdir, connack, eventually, is_admitted, v3};
 
 #[test]
 fn reload_reports_the_effect_of_each_changed_option() {
@@ -31,34 +31,45 @@ fn reload_reports_the_effect_of_each_changed_option() {
 }
 
 #[test]
-fn user_who_left_the_password_file_loses_the_sessions_despite_client_certificates() {
+fn user_who_is_commented_out_keeps_the_backlog_and_raises_an_alert() {
     let dir = Workdir::new();
     dir.succeed_with_input("passwd --stdin passwords-1 old", "one");
     dir.succeed_with_input("passwd --stdin passwords-1 new", "two");
-    dir.succeed("certs certs broker,127.0.0.1");
-    let tls = "certificate = 'certs/broker.crt'\nkey = 'certs/broker.key'\nclient_ca = 'certs/ca.crt'";
-    configure(&dir, 1, &format!("[tls]\nlisten = ['127.0.0.1:0']\n{tls}\n"));
+    configure(&dir, 1, "");
     let (mut node, address) = dir.serve_node(1);
-    assert_eq!(resume(address, "logger", ("old", "one")).connack(), [0, ACCEPTED]);
-    assert_ne!(login(address, "logger", "new", "two"), ACCEPTED);
-    dir.succeed("passwd --delete passwords-1 old");
-    node.hang_up();
-    node.expect_log("deleted the sessions of a removed user");
-    assert_eq!(login(address, "logger", "new", "two"), ACCEPTED);
+    resume(address, "logger", ("old", "one")).subscribe("lab/#");
+    let mut sensor = Client::connect(address, v3("sensor").login(("new", "two")));
+    sensor.publish("lab/freezer", "before");
+
+    let passwords = dir.read("passwords-1");
+    dir.write("passwords-1", passwords.replace("old:", "#old:"));
+    dir.succeed("config reload --config 1.toml");
+    node.expect_log("has lost access to messages in its queue");
+    sensor.publish("lab/freezer", "meanwhile");
+    assert_eq!(connack(address, v3("logger").durable().login(("new", "two")))[1], NOT_AUTHORIZED);
+
+    dir.write("passwords-1", passwords);
+    dir.succeed("config reload --config 1.toml");
+    let mut logger = resume(address, "logger", ("old", "one"));
+    assert_eq!([(); 2].map(|()| logger.next_payload("lab/freezer")), ["before", "meanwhile"]);
 }
 
 #[test]
-fn user_who_was_removed_during_a_restart_releases_a_contested_client_identifier() {
+fn clean_start_of_another_user_ends_only_that_session_of_a_removed_user() {
     let dir = Workdir::new();
     dir.succeed_with_input("passwd --stdin passwords-1 old", "one");
     dir.succeed_with_input("passwd --stdin passwords-1 new", "two");
     configure(&dir, 1, "");
     let (node, address) = dir.serve_node(1);
-    assert_eq!(resume(address, "logger", ("old", "one")).connack(), [0, ACCEPTED]);
+    for client in ["logger", "display"] {
+        assert_eq!(resume(address, client, ("old", "one")).connack(), [0, ACCEPTED]);
+    }
+    assert_eq!(login(address, "logger", "new", "two"), NOT_AUTHORIZED);
     node.kill();
     dir.succeed("passwd --delete passwords-1 old");
     let (_node, address) = dir.serve_node(1);
     eventually(|| login(address, "logger", "new", "two") == ACCEPTED);
+    assert_eq!(dir.json("sessions list --user old --config 1.toml")["items"][0]["client"], "display");
 }
 
 #[test]

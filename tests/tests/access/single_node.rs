@@ -145,3 +145,38 @@ fn lifting_a_rate_limit_resumes_a_throttled_client() {
     assert_eq!(sensor.receive(), Packet::PubAck(ack(PACKET_ID)));
     sensor.ping();
 }
+
+#[test]
+fn last_rule_locks_a_backlog_and_removal_of_its_user_counts_it() {
+    let dir = Workdir::new();
+    dir.succeed_with_input("passwd --stdin passwords-1 alice", "one");
+    configure(&dir, 1, "");
+    let (mut node, address) = dir.serve_node(1);
+    dir.succeed("acl add allow all lab/# --yes --config 1.toml");
+    for client in ["logger", "display"] {
+        let mut subscriber = resume(address, client, ("alice", "one"));
+        subscriber.subscribe("lab/#");
+        subscriber.disconnect();
+    }
+    let mut sensor = Client::connect(address, v3("sensor").login(("alice", "one")));
+    ["1", "2"].into_iter().for_each(|reading| sensor.publish("lab/freezer", reading));
+
+    dir.run("acl remove 1 --config 1.toml").assert_error(2, "denies all access and locks 4 queued messages");
+    let removed = dir.run("acl remove 1 --yes --config 1.toml");
+    assert!(removed.stderr.contains("locks 4 queued messages"), "{removed:?}");
+    assert!((removed.stdout + &removed.stderr).contains("the queued messages (4) are locked"));
+    let mut logger = resume(address, "logger", ("alice", "one"));
+    assert_eq!(logger.try_subscribe("lab/#"), 0x80);
+    node.expect_log("no rule matches");
+    dir.succeed("acl add allow all lab/# --config 1.toml");
+    for reading in ["1", "2"] {
+        assert_eq!(logger.take_message().payload, reading);
+    }
+    logger.disconnect();
+
+    let queued = || dir.json("sessions list --config 1.toml")["items"][1]["messages"].clone();
+    eventually(|| queued() == 0);
+    dir.run("users remove alice --config 1.toml").assert_error(2, "3 sessions with 2 queued messages");
+    let removed = dir.succeed("users remove alice --yes --config 1.toml");
+    assert!(removed.contains("with 2 queued messages"), "{removed}");
+}

@@ -12,7 +12,7 @@ use std::io::Write as _;
 use std::net::SocketAddr;
 use std::time::Instant;
 use tests::tls::{client_config, encrypt, encrypt_with};
-use tests::{Client, ConnectExt as _, Process, TIMEOUT, Workdir, connack, dial, qos1, run, v3};
+use tests::{Client, ConnectExt as _, Process, TIMEOUT, Workdir, connack, dial, eventually, qos1, run, v3};
 
 /// Creates a directory with certificates for a broker at 127.0.0.1 and for the device `lamp`, and a
 /// TLS-only configuration that begins with `options`.
@@ -176,19 +176,14 @@ fn invalid_certificate_files_are_rejected_at_startup() {
 #[test]
 fn offline_user_who_has_moved_to_a_certificate_keeps_the_session() {
     let dir = configure("password_file = 'passwords'");
-    ["admin", "lamp", "retired"].into_iter().for_each(|user| dir.set_password(user, "secret"));
-    let (mut broker, address) = start(&dir);
+    ["admin", "lamp"].into_iter().for_each(|user| dir.set_password(user, "secret"));
+    let (broker, address) = start(&dir);
     let connect_lamp = || connack(encrypt(dir.root(), address, Some("lamp")), v3("lamp").durable());
     assert_eq!(connect_lamp(), [0, 0]);
-    assert_eq!(
-        connack(encrypt(dir.root(), address, None), v3("old").durable().login(("retired", "secret"))),
-        [0, 0]
-    );
 
-    ["lamp", "retired"]
-        .into_iter()
-        .for_each(|user| _ = dir.succeed(&format!("passwd --delete passwords {user}")));
+    dir.succeed("passwd --delete passwords lamp");
     broker.hang_up();
-    broker.expect_log("deleted the sessions of a removed user");
+    eventually(|| connack(encrypt(dir.root(), address, None), v3("probe").login(("lamp", "secret")))[1] != 0);
+    assert_ne!(connack(encrypt(dir.root(), address, None), v3("lamp").login(("admin", "secret")))[1], 0);
     assert_eq!(connect_lamp(), [1, 0]);
 }

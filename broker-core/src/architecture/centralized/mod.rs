@@ -278,9 +278,12 @@ impl Centralized {
                 self.propose(gateway, Op::Admin(Box::new(op)), Ticket::Silent, true);
             }
             Intent::ReadRules { session, permissions, is_joining, .. } => {
-                let is_member = || is_joining || self.state.is_group_member(session.incarnation);
-                if self.max_level >= FeatureLevel::READ_RULES && is_member() {
-                    let op = Op::SetReadRules { session, rules: ReadRules::of(&permissions), is_joining };
+                let (id, rules) = (session.incarnation, ReadRules::of(&permissions));
+                let is_needed = is_joining
+                    || self.state.is_group_member(id)
+                    || (self.state.keeps_read_rules(id) && rules.as_ref() != self.state.read_rules(id));
+                if self.max_level >= FeatureLevel::READ_RULES && is_needed {
+                    let op = Op::SetReadRules { session, rules, is_joining };
                     self.propose(gateway, op, Ticket::Silent, true);
                 }
             }

@@ -30,8 +30,8 @@ pub(super) const MQTT_3_1: u8 = 3;
 /// The length of a client identifier that the broker assigns.
 const ASSIGNED_CLIENT_ID_BYTES: usize = "q-0123456789abcdef".len();
 
-/// Maximum length of [`Admission::blocking_owners`], which a driver need not drain.
-const BLOCKING_OWNERS_MAX: usize = 64;
+/// Maximum length of [`Admission::blocking_sessions`], which a driver need not drain.
+const BLOCKING_SESSIONS_MAX: usize = 64;
 
 /// The settings that decide whether a client may connect, and which session it may claim.
 #[derive(Debug)]
@@ -53,8 +53,8 @@ pub(crate) struct Admission {
     sessions_have_owners: bool,
     /// Whether clients without a user name may connect.
     allows_anonymous: bool,
-    /// The owners of the sessions for which a CONNECT was refused, until the driver takes them.
-    blocking_owners: Vec<ByteString>,
+    /// The client identifiers on which another user's clean start was refused, with their owners, until the driver takes them.
+    blocking_sessions: Vec<(ByteString, ByteString)>,
 }
 
 impl Admission {
@@ -69,7 +69,7 @@ impl Admission {
             site: None,
             sessions_have_owners: false,
             allows_anonymous: true,
-            blocking_owners: Vec::new(),
+            blocking_sessions: Vec::new(),
         }
     }
 
@@ -77,15 +77,15 @@ impl Admission {
         self.sessions_have_owners
     }
 
-    /// Records that a CONNECT was refused because `owner` owns its session.
-    pub(super) fn note_blocking_owner(&mut self, owner: &Owner) {
+    /// Records that a clean start was refused because `owner` owns the session of `client_id`.
+    pub(super) fn note_blocking_session(&mut self, client_id: &str, owner: &Owner) {
         // An empty name belongs to anonymous clients, and must not be taken for a removed user.
         if let Owner::User(user) = owner
             && !(user.is_empty() && self.allows_anonymous)
-            && self.blocking_owners.len() < BLOCKING_OWNERS_MAX
-            && !self.blocking_owners.contains(user)
+            && self.blocking_sessions.len() < BLOCKING_SESSIONS_MAX
+            && !self.blocking_sessions.iter().any(|(known, _)| **known == *client_id)
         {
-            self.blocking_owners.push(user.clone());
+            self.blocking_sessions.push((client_id.into(), user.clone()));
         }
     }
 
@@ -302,8 +302,8 @@ impl Admission {
     }
 
     /// Takes the users whose sessions have caused another client's CONNECT to be refused.
-    pub(crate) fn take_blocking_owners(&mut self) -> Vec<ByteString> {
-        std::mem::take(&mut self.blocking_owners)
+    pub(crate) fn take_blocking_sessions(&mut self) -> Vec<(ByteString, ByteString)> {
+        std::mem::take(&mut self.blocking_sessions)
     }
 
     /// Whether this node may run a bridge now.

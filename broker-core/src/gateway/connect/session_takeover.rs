@@ -178,9 +178,11 @@ impl Gateway {
     /// client learns neither name.
     pub fn refuse_non_owner(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
         let id = spend_connack(receipt, committed);
-        self.admission.note_blocking_owner(owner);
         self.conns.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };
+        if attaching.connect.clean_start {
+            self.admission.note_blocking_session(&attaching.connect.client_id, owner);
+        }
         let user = Owner::of(attaching.connect.user_name.as_ref());
         let why =
             format!("the session {:?} belongs to {owner}, and not to {user}", &*attaching.connect.client_id);

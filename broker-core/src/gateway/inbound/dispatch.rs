@@ -122,8 +122,8 @@ impl Client<'_> {
             {
                 self.subscribe_to_sys(filter);
             }
-            if filter.as_ref().is_ok_and(|filter| filter.share().is_some()) {
-                self.join_group();
+            if let Ok(filter) = &filter {
+                self.prepare_subscription(filter.share().is_some());
             }
             if let Ok(filter) = &filter
                 && subscribe.properties.subscription_id == Some(RECORDING_ID)

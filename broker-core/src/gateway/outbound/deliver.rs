@@ -236,6 +236,7 @@ impl Client<'_> {
 
     /// Sends from the session's queue in `shard`, as far as flow control allows.
     fn pump_shard_queue(&mut self, shard: ShardId, queue: &impl QueueSlice) -> Result<(), ConnRefusal> {
+        self.unlock_if_outdated(shard);
         // A client that has stopped acknowledging is blocked too, but further turns would not help it.
         let mut has_sent = false;
         loop {
@@ -267,6 +268,9 @@ impl Client<'_> {
             match pending {
                 // This message is being dropped; wait until the drop is durable.
                 Pending::Message { .. } if position < cursor.dropped => return Ok(()),
+                Pending::Message { queued, .. } if cursor.is_requeued(position, queued) => {
+                    cursor.window.skip();
+                }
                 Pending::Message { .. } | Pending::Release if is_blocked => {
                     self.shared.turn.has_backlog |= has_sent;
                     return Ok(());
@@ -305,8 +309,7 @@ impl Client<'_> {
                     }
                     let options = queued_options(queued);
                     if let Err(reason) = self.write(message, options, Some(packet), maybe_sent) {
-                        self.record_drop(message, reason);
-                        let first = DeliveryStep::of_unsendable(queued, reason, maybe_sent);
+                        let first = self.withhold(shard, queued, message, reason, maybe_sent);
                         self.drop_from(shard, position, first, queue);
                         return Ok(());
                     }
@@ -326,8 +329,7 @@ impl Client<'_> {
         let mut step = DeliveryStep::Done;
         // QoS 0 is never resent, so a drop need not be durable before the next message either. [MQTT-4.3.1]
         if !maybe_sent && let Err(reason) = self.write(message, queued_options(queued), None, false) {
-            self.record_drop(message, reason);
-            step = DeliveryStep::of_unsendable(queued, reason, false);
+            step = self.withhold(shard, queued, message, reason, false);
         }
         let cursor = self.connected().cursors.get_mut(shard).expect("the caller has read the cursor");
         cursor.progress.push((cursor.window.next(), step));
@@ -357,13 +359,15 @@ impl Client<'_> {
         let id = self.connected().cursors.get_mut(shard).map(|cursor| cursor.window.next_id());
         while let Some(pending) = queue.pending(next) {
             if let Pending::Message { queued, message, maybe_sent } = pending {
+                if self.connected().cursors.get_mut(shard).is_some_and(|it| it.is_requeued(next, queued)) {
+                    break;
+                }
                 let corrected = queue.corrected(queued, message);
                 let message = corrected.as_ref().unwrap_or(message);
                 let id = id.filter(|_| queued.qos > QoS::AtMostOnce);
                 let head = head(message, queued_options(queued), id, maybe_sent, self.shared.turn.wall);
                 let Err(reason) = self.sendable_as(message, &head, maybe_sent) else { break };
-                self.record_drop(message, reason);
-                dropped.push((next, DeliveryStep::of_unsendable(queued, reason, maybe_sent)));
+                dropped.push((next, self.withhold(shard, queued, message, reason, maybe_sent)));
             }
             next = next.next();
         }
@@ -427,7 +431,7 @@ impl Client<'_> {
         self.limits.outbox_bytes_max as usize / 2
     }
 
-    fn record_drop(&mut self, message: &Message, reason: DropReason) {
+    pub(super) fn record_drop(&mut self, message: &Message, reason: DropReason) {
         if let Some(limit) = limit_for_drop(reason) {
             self.limit_reached(limit);
         }
@@ -568,7 +572,7 @@ pub fn drop_event(client_id: Option<ByteString>, message: &Message, reason: Drop
 }
 
 fn queued_options(queued: &Queued) -> DeliveryOptions<'_> {
-    DeliveryOptions { qos: queued.qos, retain: queued.retain, ids: &queued.subscription_ids }
+    DeliveryOptions { qos: queued.qos, retain: queued.retain, ids: queued.client_subscription_ids() }
 }
 
 fn head<'a>(

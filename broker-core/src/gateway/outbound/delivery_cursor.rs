@@ -6,7 +6,9 @@ use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
 use crate::shard::participant::send_span;
+use crate::shard::queue::Queued;
 use crate::shard::{DeliveryStep, window_share};
+use std::ops::Range;
 
 /// The division of a connection's packet identifiers into ranges: one for the queue that the
 /// gateway holds for a clean session, and one for the session's queue in each shard. Each queue can
@@ -31,6 +33,11 @@ impl PacketIdRanges {
     /// The fewest shared messages that a shard assigns to a client with this in-flight `window`.
     pub(super) fn window_share(self, window: u16) -> u64 {
         window_share(send_span(window, self.shards), self.shards)
+    }
+
+    /// The most positions beyond its committed progress that a shard pushes to a client with this `window`.
+    pub(super) fn send_span(self, window: u16) -> u64 {
+        send_span(window, self.shards)
     }
 
     /// Returns the identifier range of a shard's queue.
@@ -59,9 +66,21 @@ pub(crate) struct DeliveryCursor {
     pub(crate) urgent_upto: Position,
     /// Whether the queue has had a message of a shared subscription on this connection.
     pub(super) has_shared: bool,
+    pub(super) lock: LockState,
+    /// The positions whose messages the shard has been asked to queue again, behind the unlocked ones.
+    pub(super) requeued: Range<Position>,
     /// The cached part of the queue that the shard leader has pushed, or `None` if the queue is
     /// read directly from the local shard state.
     pub(crate) cache: Option<QueueCache>,
+}
+
+/// Whether a connection has locked messages of a queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LockState {
+    Unlocked,
+    Locked,
+    /// The client's permissions have changed since, so the messages must be unlocked before any other is sent.
+    Outdated,
 }
 
 impl DeliveryCursor {
@@ -76,6 +95,8 @@ impl DeliveryCursor {
             progress: Vec::new(),
             urgent_upto: base,
             has_shared: false,
+            lock: LockState::Unlocked,
+            requeued: base..base,
             cache: None,
         }
     }
@@ -86,6 +107,17 @@ impl DeliveryCursor {
             cache: Some(QueueCache::new(base, sent)),
             ..DeliveryCursor::new(id_ranges, shard, base, sent)
         }
+    }
+
+    pub(crate) fn on_read_rules_changed(&mut self) {
+        if self.lock == LockState::Locked {
+            self.lock = LockState::Outdated;
+        }
+    }
+
+    /// Whether the shard queues this message again at a later position.
+    pub(super) fn is_requeued(&self, position: Position, queued: &Queued) -> bool {
+        self.requeued.contains(&position) && queued.group.is_none()
     }
 
     /// Whether acknowledgements must be reported to the shard now, because the acknowledged messages fill a
@@ -128,6 +160,11 @@ impl DeliveryCursors {
     /// Whether any shard has a queue for the session, even if its start position is not known yet.
     pub(crate) fn has_queues(&self) -> bool {
         !self.is_empty() || !self.0.awaited.is_empty()
+    }
+
+    /// Like [`DeliveryCursors::has_queues`], but false on a standalone node, whose durable sessions all have a cursor.
+    pub(crate) fn has_pushed_queues(&self) -> bool {
+        self.iter().any(|cursor| cursor.cache.is_some()) || !self.0.awaited.is_empty()
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &DeliveryCursor> {

@@ -7,6 +7,7 @@ pub mod delivery_cursor;
 pub(super) mod delivery_queues;
 pub(super) mod fan_out;
 pub(super) mod isolation;
+mod locks;
 pub(super) mod progress_schedule;
 pub(super) mod qos0_backlog;
 pub mod queue_cache;

@@ -89,7 +89,7 @@ impl QueueCache {
             if let Pushed::Message { queued, .. } = item {
                 *item = match DeliveryStep::of_drop(queued.qos, position < self.sent_before) {
                     DeliveryStep::Received => Pushed::Release,
-                    DeliveryStep::Done | DeliveryStep::Declined => Pushed::Done,
+                    _ => Pushed::Done,
                 };
             }
         }

@@ -123,6 +123,11 @@ impl Window {
         self.next() < self.sent_before
     }
 
+    /// The first position that has not been sent on any connection.
+    pub(super) fn first_unsent(&self) -> Position {
+        self.next().max(self.sent_before)
+    }
+
     /// Whether another message can be sent without risking reuse of a packet identifier. This is
     /// separate from Receive Maximum: the oldest message may stay unacknowledged while later ones
     /// complete.

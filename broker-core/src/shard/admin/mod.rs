@@ -52,6 +52,13 @@ pub enum AdminOp {
         /// Identifies the barrier.
         token: u64,
     },
+    /// Like [`AdminOp::DeleteSession`], but only if the session belongs to `user`.
+    DeleteOwnedSession {
+        /// The client identifier.
+        client_id: ByteString,
+        /// The user name.
+        user: ByteString,
+    },
 }
 
 /// The result of an [`AdminOp`]. The variant order is part of the on-disk format.
@@ -93,6 +100,7 @@ impl AdminOp {
             AdminOp::Restore(RestoreOp::Load { items, .. }) => items.iter().map(RestoreItem::bytes).sum(),
             AdminOp::DeleteSession(_)
             | AdminOp::DeleteSessionsOf(_)
+            | AdminOp::DeleteOwnedSession { .. }
             | AdminOp::Barrier
             | AdminOp::Restore(_)
             | AdminOp::ForgetExchanges { .. }

@@ -118,6 +118,7 @@ fn operation_encodings_are_stable() {
             release_inbound: true,
         },
         AdminOp::MarkArchive { session: SESSION, token: 9 },
+        AdminOp::DeleteOwnedSession { client_id: "logger".into(), user: "alice".into() },
     ];
     check_golden_nested("Op", &ops.map(|op| ("Admin", Op::Admin(Box::new(op)))));
 }

@@ -10,6 +10,7 @@ use super::entry::Will;
 use super::peer::PeerOp;
 use super::request_id::{Attachment, GatewayId};
 use super::shard_set::ShardSet;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Epoch, Incarnation};
 use crate::base::lazy_box::LazyBox;
 use crate::base::time::{Duration, WallTime};
@@ -116,6 +117,11 @@ impl SessionRecord {
 
     pub(super) fn has_shared_subscription(&self) -> bool {
         self.subscriptions.keys().any(|filter| filter.share().is_some())
+    }
+
+    /// Whether the shards need the session's read rules to lock its backlog.
+    pub(super) fn needs_read_rules(&self, level: FeatureLevel) -> bool {
+        level >= FeatureLevel::LOCKED_QUEUES && self.durable && !self.consuming.is_empty()
     }
 
     /// The `Bind` operation that a topic's shard needs before it can hold state for the session.

@@ -18,6 +18,7 @@ use super::late_wills::{RetainedWrites, WillTimes};
 use super::message_store::MessageStore;
 use super::outbox::Outboxes;
 use super::participant::Participant;
+use super::participant::locks::Lock;
 use super::participant::recordings::UnreportedGap;
 use super::participant::suspension::Suspensions;
 use super::presence::Announcements;
@@ -120,7 +121,7 @@ pub(super) struct SnapshotExtension {
     /// entry. Encoded after the fields above, in format versions that include them.
     #[serde(skip)]
     pub(super) unlogged_ids: UnloggedIds,
-    /// The read rules of shared subscription members that may not read every topic. Encoded after
+    /// The read rules of the subscribers that may not read every topic. Encoded after
     /// `unlogged_ids`, from feature level 3 on.
     #[serde(skip)]
     pub(super) read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
@@ -166,6 +167,9 @@ pub(super) struct SnapshotExtension {
     /// The members of shared subscriptions that have clean sessions.
     #[serde(skip)]
     pub(super) clean_members: SharedMap<Incarnation, ()>,
+    /// The withdrawals of access that affect queued messages. Side queues are encoded as participants.
+    #[serde(skip)]
+    pub(super) locks: SharedMap<Incarnation, Lock>,
 }
 
 /// An error restoring a shard snapshot.
@@ -257,6 +261,7 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
     if version >= WITH_REFUSALS {
         extension.refused = PublisherFencing::from_parts(reader.map().await?, reader.queue().await?);
         extension.clean_members = reader.map().await?;
+        extension.locks = reader.map().await?;
     }
     if has_backlog {
         base.log.read_backlog(base.shard, extension.level, reader).await?;

@@ -73,6 +73,12 @@ impl ShardState {
                 let session = self.sessions.find(client_id);
                 self.delete_sessions(session.as_slice(), effects)
             }
+            AdminOp::DeleteOwnedSession { client_id, user } => {
+                let user = Owner::User(user.clone());
+                let session =
+                    self.sessions.find(client_id).filter(|it| self.sessions.owner(*it) == Some(&user));
+                self.delete_sessions(session.as_slice(), effects)
+            }
             AdminOp::DeleteSessionsOf(user) => {
                 let user = Owner::User(user.clone());
                 let owned = self.sessions.owners().iter().filter(|(_, owner)| ***owner == user);

@@ -2,7 +2,8 @@
 //!
 //! By default, a publish is not acknowledged if all who want it must drop it. Its publisher then still has the
 //! message, and can send it again. If any queue or connected subscriber takes the message, only the full queues
-//! miss it, so that one forgotten session does not stop the others.
+//! miss it, so that one forgotten session does not stop the others. A [locked](super::locks) queue refuses nothing,
+//! because its client cannot drain it.
 
 use super::ShardState;
 use super::context::ShardContext;
@@ -134,13 +135,18 @@ impl Topics {
             Rule::AllFull => is_node(client_id),
         };
         let is_qos0 = recipient.qos == QoS::AtMostOnce;
-        if is_ignored {
+        let is_denied =
+            self.shared.locks_backlogs && !self.shared.may_read(recipient.session, &message.topic);
+        if is_ignored || is_denied {
             Intake::Misses
         } else if is_qos0 && !message.queues_qos0() {
             if self.participants.is_connected(recipient.session) { Intake::Takes } else { Intake::Misses }
         } else if !self.participants.is_full(recipient, message.size(), &self.messages, limits) {
             Intake::Takes
-        } else if is_qos0 || self.shared.clean_members.contains_key(&recipient.session) {
+        } else if is_qos0
+            || self.shared.clean_members.contains_key(&recipient.session)
+            || self.participants.is_locked(recipient.session)
+        {
             Intake::Misses
         } else {
             Intake::Full(client_id.clone())
@@ -164,9 +170,11 @@ impl Topics {
             Rule::AnyFull => !shared.is_qos0_group(group),
             Rule::AllFull => shared.is_durable(group),
         };
+        let is_locked = || shared.is_locked(group, &self.participants, &self.messages);
         match shared.overflows(group, message, &self.participants, &self.messages, limits) {
+            _ if shared.denies(group, &message.topic) => Intake::Misses,
             Some(false) => Intake::Takes,
-            Some(true) if may_refuse() => Intake::Full(group.to_string().into()),
+            Some(true) if may_refuse() && !is_locked() => Intake::Full(group.to_string().into()),
             Some(true) | None => Intake::Misses,
         }
     }

@@ -11,14 +11,17 @@ use crate::base::time::WallTime;
 use crate::message::{BRIDGE_ID_PREFIX, Message, is_internal};
 use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
 use crate::shard::backlog::Lookup;
+use crate::shard::by_session::BySession;
 use crate::shard::downtime::Downtimes;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
+use crate::shard::participant::locks::{is_side_queue, side_queue_of};
 use crate::shard::queue::Slot;
 use crate::shard::retained_cursors::{Reader, RetainedCursors};
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::Owner;
 use crate::shard::session::read_rules::ReadRules;
+use crate::shard::shared_subscriptions::queues::is_subqueue;
 use crate::topic::retained_topics::ByLevels;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -89,6 +92,7 @@ impl ShardState {
                 downtimes: self.context.downtimes.clone(),
                 messages: self.topics.messages.clone(),
                 participants: self.topics.participants.by_session().walk(),
+                side_queues: self.topics.participants.by_session().clone(),
                 heads: BTreeMap::new(),
                 pending: PendingRetained {
                     cursors: self.topics.cursors.clone(),
@@ -196,6 +200,8 @@ pub(crate) struct MessageExporter {
     messages: MessageStore,
     /// The sessions that have not been added to `heads` yet.
     participants: Walk<Incarnation, Rc<Participant>>,
+    /// All participants, to look up the side queues.
+    side_queues: BySession<Participant>,
     /// The next position of each unfinished queue, keyed by its message. `None` is a position that
     /// awaits PUBREL.
     heads: BTreeMap<(Option<Offset>, Incarnation), QueueCursor>,
@@ -268,9 +274,10 @@ impl QueueCursor {
 impl MessageExporter {
     fn step(&mut self, sealed: impl FnOnce(Offset) -> Lookup) -> Step {
         if let Some((session, participant)) = self.participants.next(|session, one| (*session, one.clone())) {
-            if is_internal(&participant.client_id) {
+            if is_internal(&participant.client_id) || is_side_queue(session) {
                 return Step::Skipped;
             }
+            let participant = self.with_locked_messages(session, participant);
             if self.pending.cursors.has_cursor(Reader::Session(session)) {
                 self.pending.tails.insert(session, (participant.client_id.clone(), participant.queue.tail()));
             }
@@ -324,6 +331,20 @@ impl MessageExporter {
             Some(message) => Step::Record(Record::Retained(self.with_unix_expiry(message))),
             None => Step::End,
         }
+    }
+
+    /// Returns the locked messages of a session to its queue, as the loss of its connection would.
+    fn with_locked_messages(&self, session: Incarnation, participant: Rc<Participant>) -> Rc<Participant> {
+        let side = self.side_queues.get(&side_queue_of(session)).filter(|_| !is_subqueue(session));
+        let Some(side) = side else { return participant };
+        let mut merged = Participant { bound: None, ..Participant::clone(&participant) };
+        let queue = &mut merged.queue;
+        queue.mark_sent(participant.send_end());
+        let unsent = queue.sent()..queue.tail();
+        queue.requeue_behind(side.queue.clone(), unsent.start, [unsent], |it| {
+            self.messages.size_of(it.offset)
+        });
+        Rc::new(merged)
     }
 
     /// Takes the message at `offset` from the heads of the queues.

@@ -19,6 +19,7 @@ mod expiry;
 pub mod export;
 pub(crate) mod inspect;
 mod invariants;
+pub(crate) mod locks;
 mod persistence;
 pub mod read;
 mod recording;
@@ -144,6 +145,7 @@ impl ShardState {
             self.topics.shared.queues_for_qos0_groups = true;
             self.topics.dispatcher(&self.context.limits, effects).refill_all();
         }
+        self.topics.shared.locks_backlogs = self.context.level >= FeatureLevel::LOCKED_QUEUES;
     }
 
     fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {

@@ -154,6 +154,7 @@ impl ShardState {
             encoder.map(latest);
             encoder.queue(expiry_queue);
             encoder.map(&shared.clean_members);
+            encoder.map(&participants.locks);
         }
         encoder.backlog(messages, level, includes_unwritten);
         encoder
@@ -218,6 +219,10 @@ impl ShardState {
             return Err(SnapshotError::Malformed);
         }
         participants.recordings.gaps = extension.gaps;
+        if extension.locks.iter().any(|(session, _)| participants.get(*session).is_none()) {
+            return Err(SnapshotError::Malformed);
+        }
+        participants.locks = extension.locks;
         let mut topics = Topics {
             retained: retained.ok_or(SnapshotError::Malformed)?,
             messages: base.log,

@@ -83,6 +83,7 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) {
         let session = recipient.session;
+        let recipient = self.mark_if_denied(recipient, offset);
         if !self.participants.recordings.contains(session) || context.level < FeatureLevel::RECORDING {
             self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
             return;

@@ -235,6 +235,7 @@ impl Topics {
                     if !self.participants.excludes(session, &subscription, message) {
                         let recipient =
                             Recipient { retain: true, ..Recipient::new(message, session, &subscription) };
+                        let recipient = self.mark_if_denied(recipient, offset);
                         self.participants.enqueue(recipient, offset, &mut self.messages, &limits, effects);
                     }
                 }

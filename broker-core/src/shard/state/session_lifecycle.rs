@@ -268,9 +268,14 @@ impl SessionLifecycle<'_> {
     ) -> Verdict {
         let Some(record) = self.sessions.current(session) else { return Verdict::Fenced };
         let incarnation = session.incarnation;
-        let rules = rules.filter(|_| is_joining || record.has_shared_subscription());
+        let level = self.router.context.level;
+        let rules = rules
+            .filter(|_| is_joining || record.has_shared_subscription() || record.needs_read_rules(level));
         if rules != self.router.topics.shared.read_rules().get(&incarnation) {
-            self.router.topics.shared.set_read_rules(incarnation, rules);
+            // A shard with a queue compares the new rules with the old ones when it applies the operation below.
+            if !record.consuming.contains(self.router.context.shard) {
+                self.router.topics.shared.set_read_rules(incarnation, rules);
+            }
             for shard in record.consuming.iter() {
                 self.router.send(shard, PeerOp::ReadRules { incarnation, rules: rules.cloned() });
             }

@@ -228,9 +228,10 @@ impl Topics {
         limits: &QueueLimits,
         effects: &mut Vec<Effect>,
     ) {
+        self.apply_lock_steps(session, steps, limits, effects);
         let Some(participant) = self.participants.get_mut(session) else { return };
         let mut shared = Vec::new();
-        for &(position, step) in steps {
+        for &(position, step) in steps.iter().filter(|(_, step)| !step.is_lock_step()) {
             // A message of a shared subscription is released later, because another member may get it.
             let release = |queued: &Queued| match queued.group {
                 Some(_) => self.messages.size_of(queued.offset),
@@ -246,6 +247,7 @@ impl Topics {
         }
         self.finish_shared(session, shared, limits, effects);
         self.report_gap_if_reached(session, effects);
+        self.forget_spent_lock(session);
     }
 
     /// Applies an operation from a session's home shard, which may be this shard.
@@ -267,6 +269,7 @@ impl Topics {
                 self.participants.unbind(*attachment, *sent, effects);
                 self.settle_stuck(attachment.incarnation, &context.limits, effects);
                 self.dispatcher(&context.limits, effects).take_back_unsent(attachment.incarnation);
+                self.unlock_if_unbound(attachment.incarnation);
             }
             // A member's share of its window depends on all of its subscriptions.
             PeerOp::Route { attachment, filter, subscription, existed } => {
@@ -292,7 +295,7 @@ impl Topics {
             // These rules cannot leak: the home shard has registered this shard with a `Bind`
             // first, so it sends a `Retire` that removes them when the session ends.
             PeerOp::ReadRules { incarnation, rules } => {
-                self.shared.set_read_rules(*incarnation, rules.as_ref());
+                self.change_read_rules(*incarnation, rules.as_ref(), context.level);
                 self.dispatcher(&context.limits, effects).on_read_rules(*incarnation);
             }
             PeerOp::CleanMember { incarnation } => _ = self.shared.clean_members.insert(*incarnation, ()),
@@ -358,6 +361,7 @@ impl Topics {
             {
                 effects.push(recipient.volatile(&message));
             } else {
+                let recipient = self.mark_if_denied(recipient, offset);
                 self.participants.enqueue(recipient, offset, &mut self.messages, &limits, effects);
             }
         }

@@ -22,7 +22,7 @@ impl ShardState {
                 !has_groups() && batch.iter().all(|(session, _)| self.is_queue_within_span(*session))
             }
             Op::Peer(PeerOp::Unbind { .. }) => !has_groups(),
-            // Read rules apply only to shared subscriptions.
+            // Read rules start a delivery only for shared subscriptions.
             Op::SetReadRules { session, is_joining: false, .. } => {
                 self.session(session.incarnation).is_some_and(|record| !record.has_shared_subscription())
             }

@@ -12,7 +12,7 @@ use sim::history::Qos;
 ///   allows drops.
 /// - A message that may predate feature level 7, or was sent more than once.
 /// - The queue of a session that may be clean or subscribes with QoS 0, and of a group with such a member.
-/// - The queue of a session that may not read the topic.
+/// - The queue of a session that may not read one of its topics, because a locked queue refuses nothing.
 /// - In a federated architecture, a queue at another node than the publisher's.
 pub(super) const TAKEN_OR_REFUSED: Checker = Checker {
     number: 99,
@@ -55,8 +55,8 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
                 => "a session may be clean, or subscribes with QoS 0",
             message.retain && owners().any(|(_, sub)| sub.granted().is_none_or(|(granted, _)| granted > sent))
                 => "the queue may have dropped a retained message of a later subscription",
-            owners().any(|(life, _)| !model.may_always_read(life.client_id, &message.topic))
-                => "a session may not read the topic",
+            owners().any(|(life, _)| may_be_denied(model, life))
+                => "a session may not read the topic, or its queue may be locked",
             !model.ground.has_single_session_store() && owners().any(|(life, _)| is_remote(life))
                 => "the queue may be at another node",
         );
@@ -68,6 +68,15 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
             Violation::at(model, acknowledged, what).about(tag).after([sent, *place])
         })
     })
+}
+
+/// Whether `life` ever lacked the permission to read a message that one of its subscriptions matches.
+fn may_be_denied(model: &Model<'_>, life: &SessionLifetime<'_>) -> bool {
+    let is_denied = |message: &Published<'_>| {
+        model.subs_of(life.no).iter().any(|sub| sub.matches(&message.topic))
+            && !model.may_always_read(life.client_id, &message.topic)
+    };
+    !model.scenario.acl.is_empty() && model.published.values().any(is_denied)
 }
 
 /// The name of the queue in which the messages of `sub` wait.

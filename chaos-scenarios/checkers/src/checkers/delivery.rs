@@ -67,6 +67,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   2 s without a fault.
 /// - `SlowConsumer` is valid only with a backlog of a quarter of `outbox_bytes_max`, and with a message or a
 ///   matching subscription that may have had QoS 0.
+/// - A report that a message was locked counts as `NotAuthorized`. `LockedBacklog` (checker 100) requires its delivery
+///   once the permission is restored.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
 ///   subscription, of any earlier time. `PacketTooLarge` may be recorded about 20 bytes early.
 /// - A denied transmission does not excuse a message that was acknowledged with MQTT 5.0, except outside the

@@ -23,6 +23,7 @@ mod flow;
 mod health;
 mod levels;
 mod liveness;
+mod locked_backlog;
 mod memory;
 mod messages;
 mod options;
@@ -243,6 +244,7 @@ pub const ALL: &[Checker] = &[
     options::OPTIONS_APPLIED,
     messages::RECORDED,
     acknowledged_drops::TAKEN_OR_REFUSED,
+    locked_backlog::LOCKED_BACKLOG,
 ];
 
 /// The checkers that also apply to two bridged clusters, viewed as one broker. The checkers of the internal

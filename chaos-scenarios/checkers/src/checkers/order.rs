@@ -27,6 +27,8 @@ use std::ops::Range;
 ///   with five exceptions: the message expires, the broker recorded its drop (including a refusal by access
 ///   rules or retained limits), the subscription was not surely in force, Retain As Published delivered an
 ///   earlier copy, or the message has QoS 1 in a federated architecture.
+/// - A locked message, if the later one may have been in flight when a connection was lost. Such a message keeps its
+///   position, ahead of the locked ones.
 /// - Below feature level 7, a resent message that a full queue may have refused.
 /// - With `"drop_oldest"`, a resent QoS 1 message whose first copy a full queue may have dropped.
 /// - Below feature level 3, a QoS 0 publish without RETAIN whose shard leader was re-elected before the
@@ -95,6 +97,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                             => "a dead letter was resent",
                         bridges.is_some_and(|it| it.may_be_rejected_before(message, model.at(delivery.place)))
                             => "the bridge or the other site may have rejected the message",
+                        model.was_withheld(life, message.tag, 0..other.place) && may_count_as_sent(model, life, other)
+                            => "a possibly sent message precedes the locked ones",
                         may_be_stale_qos0(model, message, other, delivery)
                             => "feature levels below 3 may reorder QoS 0",
                         bridges.is_some_and(|it| {
@@ -136,6 +140,13 @@ struct Ordered<'a> {
     qos: (Qos, Qos),
     /// Whether this ordering key covers only the messages that were published with RETAIN.
     only_retained: bool,
+}
+
+/// Whether the broker may have counted `delivery` as sent when an earlier connection ended: it has DUP, or it was
+/// locked as well, in a run with faults.
+fn may_count_as_sent(model: &Model<'_>, life: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
+    let was_locked = |tag| model.was_withheld(life, tag, 0..delivery.place);
+    delivery.publish.dup || (!model.scenario.faults.is_empty() && delivery.tag.is_some_and(was_locked))
 }
 
 /// Whether the session's full queue dropped stored messages within these records. The broker reports only their

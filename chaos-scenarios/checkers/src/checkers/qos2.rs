@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 ///   accepted: packet identifiers end with their session.
 /// - A retransmission that a member refuses at feature level 1, whose log cannot query a packet identifier
 ///   without releasing it.
+/// - A message that is delivered with QoS 1, and was locked after its first copy.
 /// - One further copy for each matching shared subscription, which MQTT requires. Copies with RETAIN, which
 ///   `RetainHandling` (checker 28) counts.
 /// - At another site: a message that the bridge forwards with a lower QoS, a resent dead letter, and a
@@ -69,7 +70,8 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
                     bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
                 );
             let (Some(first), Some(last)) = (copies.first(), copies.last()) else { continue };
-            if exact && copies.len() > routes(life, subs, message, last.place).max(1) {
+            let unlocked = copies.iter().filter(|copy| model.is_unlocked_copy(life, copy)).count();
+            if exact && copies.len() - unlocked > routes(life, subs, message, last.place).max(1) {
                 let what = format!(
                     "{tag} on '{}', published with QoS 2, was delivered {} times to '{}'",
                     message.topic,

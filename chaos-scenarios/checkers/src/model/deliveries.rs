@@ -1,7 +1,7 @@
 //! The PUBLISH packets that each session received, classified as first deliveries, retransmissions and
 //! duplicates.
 
-use super::{LifetimeId, Model, RecordIndex};
+use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
 use sim::history::{ClientNo, Packet, Publish, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +55,16 @@ impl<'a> Model<'a> {
     /// The deliveries to a session lifetime.
     pub fn deliveries_of(&self, life: LifetimeId) -> &[Delivery<'a>] {
         &self.deliveries[life.0]
+    }
+
+    /// Whether `delivery` repeats a QoS 1 message under a new packet identifier, because it was locked on another
+    /// connection than that of its first copy.
+    pub(crate) fn is_unlocked_copy(&self, life: &SessionLifetime<'_>, delivery: &Delivery<'_>) -> bool {
+        let (Copy::Further { of }, Some(tag)) = (delivery.copy, delivery.tag) else { return false };
+        let first = self.record(of).what.conn().filter(|conn| *conn != delivery.conn);
+        delivery.publish.qos == Qos::AtLeastOnce
+            && first
+                .is_some_and(|conn| self.was_withheld(life, tag, self.conns[&conn].opened..delivery.place))
     }
 }
 

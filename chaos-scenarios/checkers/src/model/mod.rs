@@ -15,7 +15,7 @@ mod deletions;
 mod deliveries;
 mod fault_timeline;
 mod options;
-mod owed;
+pub(crate) mod owed;
 mod publishes;
 pub(crate) mod requests;
 mod session_lifetimes;
@@ -51,6 +51,7 @@ use broker_core::time::Instant;
 use sim::history::{ClientNo, History, Packet, Record, Tag, What};
 use sim::scenario::Scenario;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// An index into `History::records`, called a *place*. A lower place happened earlier.
 pub type RecordIndex = usize;
@@ -288,6 +289,17 @@ impl<'a> Model<'a> {
         own.chain(self.drops.get(&(None, tag)).into_iter().flatten()).copied()
     }
 
+    /// Whether the broker withheld `tag` from `life` within `places`, because the client lacked the permission.
+    pub(crate) fn was_withheld(
+        &self,
+        life: &SessionLifetime<'_>,
+        tag: Tag,
+        places: Range<RecordIndex>,
+    ) -> bool {
+        let mut drops = self.drops.get(&(Some(life.client_id), tag)).into_iter().flatten();
+        drops.any(|(place, reason)| *reason == DropReason::NotAuthorized && places.contains(place))
+    }
+
     /// Whether `tag` has a recorded drop reason for `life`, other than the end of the session. That end
     /// cannot explain why a message was missing earlier.
     pub(crate) fn was_dropped_while_alive(&self, life: &SessionLifetime<'_>, tag: Tag) -> bool {
@@ -316,6 +328,12 @@ fn payload_bytes_max(history: &History) -> u64 {
 fn drops(history: &History) -> Drops<'_> {
     let mut drops = Drops::new();
     for (place, record) in history.records.iter().enumerate() {
+        // Without a later grant, the client cannot tell a locked message from a dropped one.
+        if let What::Broker { event: Event::Locked { client_id, payload, .. }, .. } = &record.what
+            && let Some(tag) = Tag::parse(payload)
+        {
+            drops.entry((Some(&**client_id), tag)).or_default().push((place, DropReason::NotAuthorized));
+        }
         if let What::Broker { event: Event::Dropped { client_id, payload, reason, .. }, .. } = &record.what
             && let Some(tag) = Tag::parse(payload)
             // QoS 0 may be lost in transit under the same conditions whether or not a node records it.

@@ -231,7 +231,7 @@ pub(super) fn is_accepted(message: &Published<'_>) -> bool {
 
 /// Whether the publisher of `message` surely had the permission. In 3.1.1 a publish that is not allowed is
 /// acknowledged like any other. \[MQTT-3.3.5-2 of 3.1.1\]
-pub(super) fn is_allowed(model: &Model<'_>, message: &Published<'_>) -> bool {
+pub(crate) fn is_allowed(model: &Model<'_>, message: &Published<'_>) -> bool {
     let mut conns = message.sent.iter().map(|sending| &model.conns[&sending.conn]);
     conns.all(|conn| model.may(conn, Action::Publish, &message.topic) == Some(true))
 }
@@ -353,7 +353,9 @@ fn any_reason(
     let counts = |client_id, place, reason| match reason {
         DropReason::SessionEnded => stays,
         DropReason::NotAuthorized => {
-            !may_always_read || (stays && has_reconnected(client_id)) || is_below_level_3(model, place)
+            !may_always_read
+                || (stays && has_reconnected(client_id))
+                || level_at(model, place) < FeatureLevel::new(3)
         }
         _ => true,
     };
@@ -378,10 +380,9 @@ fn may_queue_for_group(model: &Model<'_>, holder: &str, sub: &Sub<'_>) -> bool {
     })
 }
 
-/// Whether the node that recorded the event at `place` was below feature level 3. A member uses the
-/// level that it last reported, which is 1 in a new cluster. Any other node uses its build's level.
-fn is_below_level_3(model: &Model<'_>, place: RecordIndex) -> bool {
-    let What::Broker { node, .. } = model.record(place).what else { return false };
-    let reported = model.reported_level(node, place);
-    reported.unwrap_or_else(|| model.ground.program(node, model.at(place))) < FeatureLevel::new(3)
+/// The feature level of the node that recorded the event at `place`. A member uses the level that it last reported,
+/// which is 1 in a new cluster. Any other node uses its build's level.
+pub(crate) fn level_at(model: &Model<'_>, place: RecordIndex) -> FeatureLevel {
+    let What::Broker { node, .. } = model.record(place).what else { return FeatureLevel::NEWEST };
+    model.reported_level(node, place).unwrap_or_else(|| model.ground.program(node, model.at(place)))
 }

@@ -26,7 +26,7 @@ pub(super) struct SettledQueue {
 impl Model<'_> {
     /// Whether the history has a record of every drop, and a publish reaches its queues before its
     /// acknowledgement. That needs the simulator, and neither a federation nor a bridge.
-    pub(super) fn records_all_drops(&self) -> bool {
+    pub(crate) fn records_all_drops(&self) -> bool {
         self.ground.has_exact_timing()
             && !matches!(self.scenario.architecture, Architecture::Federated(_))
             && self.scenario.bridge_count() == 0

@@ -1,4 +1,4 @@
-//! A client loses a read permission while messages for it are queued and retained.
+//! A client loses a read permission while messages for it are queued and retained, and may regain it.
 
 use super::ScenarioFamily;
 use super::builder::{RELIABLE, ScenarioBuilder};
@@ -8,7 +8,7 @@ use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario, W
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "access-list-replay",
-    "queued or retained messages reach a client whose permission to read them was revoked",
+    "queued or retained messages reach a client whose permission to read them was revoked, or are lost although it is restored",
     "BIT-nats-2026-58209",
     make,
 );
@@ -48,6 +48,15 @@ fn make(seed: u64) -> Scenario {
     if builder.rng.chance(1, 2) {
         let at_ms = builder.ms(500, 3_500);
         builder.crash(at_ms);
+    }
+    if builder.scenario.acl.len() == 2 && builder.rng.chance(3, 4) {
+        // The undo may come while the reader locks its backlog, afterwards, or during a second absence.
+        let restored_ms = (back + builder.ms(0, 60) * builder.ms(0, 12)).min(4_300);
+        builder.scenario.acl.push(list(restored_ms, Vec::new()));
+        if builder.rng.chance(1, 3) {
+            let gone_again = builder.ms(back + 1, restored_ms + 1);
+            builder.away(reader, gone_again, restored_ms + 100);
+        }
     }
     builder.ends(4_500)
 }

@@ -1,5 +1,5 @@
 //! Members of a shared subscription lack or lose the permission to read some of its topics. One member may
-//! always read all of them.
+//! read all of them, except during a mistake that is undone.
 
 use super::ScenarioFamily;
 use super::builder::{RELIABLE, ScenarioBuilder};
@@ -49,6 +49,20 @@ fn make(seed: u64) -> Scenario {
     if builder.rng.chance(1, 3) {
         let at_ms = builder.ms(500, 3_500);
         builder.crash(at_ms);
+    }
+    if builder.rng.chance(1, 3) {
+        let last = builder.scenario.acl.last().expect("lists were added above").clone();
+        let rule = AccessRule {
+            client: None,
+            allow: false,
+            action: AccessAction::Subscribe,
+            filter: "job/#".to_owned(),
+        };
+        let (from_ms, until_ms) = (builder.ms(3_100, 3_500), builder.ms(3_600, 4_500));
+        builder.scenario.acl.extend([
+            AccessList { from: Instant::from_millis(from_ms), rules: vec![rule], otherwise: true },
+            AccessList { from: Instant::from_millis(until_ms), ..last },
+        ]);
     }
     builder.ends(5_000)
 }

@@ -25,6 +25,8 @@ pub(super) struct RuleInput {
     pub(super) stuck_sessions: Vec<String>,
     /// The disconnected clients that have a recording subscription.
     pub(super) absent_recorders: Vec<String>,
+    /// The clients and shared subscriptions whose queue a withdrawal of access has locked.
+    pub(super) locked_queues: Vec<String>,
     pub(super) view: NodeView,
     pub(super) host: HostStats,
     /// Connections refused for bad credentials or missing authorization in the last minute.
@@ -115,6 +117,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             quoted(client)
         );
         add("recorder_absent", about, text, RECORDER_ALERT_DELAY, Scope::Movable);
+    }
+    let locked: BTreeSet<&str> = input.locked_queues.iter().map(String::as_str).collect_btree();
+    for about in locked.into_iter().take(CLIENT_ALERTS_MAX).map(queue_owner) {
+        let text = format!(
+            "{about} has lost access to messages in its queue, which are kept but not delivered; restore the access \
+             rule or the password, or discard them with `quorate sessions delete`"
+        );
+        add("queue_locked", about, text, Duration::ZERO, Scope::Movable);
     }
     let shards = &input.view.shards;
     let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
@@ -443,6 +453,7 @@ mod tests {
             ("messages_dropped", RuleInput { drops: vec![drops(DropCause::QueueFull, 1)], ..healthy() }),
             ("publishes_refused", RuleInput { drops: vec![drops(DropCause::Refused, 1)], ..healthy() }),
             ("session_stuck", RuleInput { stuck_sessions: vec!["a".to_owned(); 2], ..healthy() }),
+            ("queue_locked", RuleInput { locked_queues: vec!["a".to_owned(); 2], ..healthy() }),
             ("recorder_absent", RuleInput { absent_recorders: vec!["a".to_owned(); 2], ..healthy() }),
             ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..healthy() }),
             ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..healthy() }),

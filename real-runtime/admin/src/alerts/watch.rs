@@ -103,6 +103,7 @@ pub fn watch<H: AlertHost>(
                 drops: recent_drops,
                 stuck_sessions: node.stuck_sessions(),
                 absent_recorders: node.absent_recorders(),
+                locked_queues: node.locked_queues(),
                 host: HostStats::sample_disk(&data),
                 failed_logins: refusals.in_last_minute(refused.sum::<u64>() + node.refused_readers(), now),
                 quota_refusals: quota_refusals.in_last_minute(health.quota_refusals(), now),

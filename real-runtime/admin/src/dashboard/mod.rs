@@ -53,6 +53,7 @@ const FILES: &[File] = files! {
     "panels/kick.js": SCRIPT,
     "panels/publish.js": SCRIPT,
     "panels/retained.js": SCRIPT,
+    "panels/queued.js": SCRIPT,
     "panels/rules.js": SCRIPT,
     "panels/sessions.js": SCRIPT,
     "panels/settings.js": SCRIPT,

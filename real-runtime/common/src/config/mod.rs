@@ -152,7 +152,7 @@ section! {
         /// The file of users and password hashes (Argon2id), created by `quorate passwd FILE USER`.
         /// A `mosquitto_passwd` file also works. Quorate reads it at startup and on SIGHUP. If a
         /// reload fails, nothing changes and the reason is logged. Existing connections stay open,
-        /// except those of removed users, whose sessions are deleted. Users of `quorate users` override
+        /// except those of removed users, whose queues are locked. Users of `quorate users` override
         /// the entries of the same name.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"./passwords\""]

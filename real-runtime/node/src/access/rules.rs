@@ -54,7 +54,7 @@ impl RuleList {
 pub fn effective(files: &FileAccess, settings: &Settings) -> Arc<[AclRule]> {
     match RuleList::read(settings) {
         None => files.acl.clone(),
-        Some(list) if list.rules.is_empty() && files.acl.is_empty() => Arc::from([deny_all()]),
+        Some(list) if list.rules.is_empty() && files.acl.is_empty() => Arc::from([match_nobody()]),
         Some(list) => list.rules.into_iter().map(|stored| stored.rule).chain(files.acl.to_vec()).collect(),
     }
 }
@@ -62,4 +62,10 @@ pub fn effective(files: &FileAccess, settings: &Settings) -> Arc<[AclRule]> {
 fn deny_all() -> AclRule {
     let (access, action) = (AclAccess::Deny, AclAction::All);
     AclRule { user: None, client: None, access, action, filter: "#".to_owned() }
+}
+
+/// Stands in for an emptied list, so that access is denied because no rule matches. No client identifier contains
+/// U+0000.
+fn match_nobody() -> AclRule {
+    AclRule { client: Some("\0".to_owned()), ..deny_all() }
 }

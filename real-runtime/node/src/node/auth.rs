@@ -231,6 +231,23 @@ impl Authenticator {
         }
     }
 
+    /// The permissions that the owner of a disconnected session would get, or `None` if the owner cannot log in. If
+    /// certificates are accepted, any user may have one.
+    pub(super) fn permissions_of_absent(
+        &self,
+        client_id: &str,
+        owner: Option<&str>,
+    ) -> Option<Arc<Permissions>> {
+        let user = match (owner, self.users()) {
+            (Some(name), _) if self.accepts_certificates() => Some(name),
+            (Some(name), Some(users)) => Some(users.contains_user(name).then_some(name)?),
+            (None, Some(_)) if !self.admits_anonymous() => return None,
+            // An unauthenticated user name grants no permissions.
+            _ => None,
+        };
+        permissions_under(self.acl(), client_id, user)
+    }
+
     /// Authenticates a client immediately, unless its password must be hashed. `certified_user` is
     /// the user that the transport has authenticated, such as by a TLS client certificate.
     fn try_decide(
@@ -380,7 +397,6 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
     if node.refuse_if_banned(conn, &credentials.client_id, credentials.user_name.as_deref()) {
         return;
     }
-    node.note_certificate_login(conn);
     let certified_user = node.certified_user(conn).map(str::to_owned);
     let authenticator = &mut node.authenticator;
     let answer = match authenticator.scram_verified.remove(&conn).is_some() {

@@ -50,7 +50,6 @@ pub use auth::{AuthLimits, Authenticator};
 pub use idle_socket_parking::ParkingTask;
 pub use parts::{EventLoopLimits, NodeParts};
 pub use peers::Membership;
-pub use settings::RemovalEvidence;
 pub use turn::TurnTask;
 
 use crate::observability::audit::Audit;
@@ -493,7 +492,7 @@ impl<S: Stream> Node<S> {
                     self.peers.leader_known(shard);
                 }
                 if let Event::Refused { .. } = event {
-                    self.note_blocking_owners();
+                    self.note_blocking_sessions();
                 }
                 if let Event::Disconnected { conn, code: NORMAL_DISCONNECTION, .. } = &event
                     && let Some(client) = self.clients.get(conn)

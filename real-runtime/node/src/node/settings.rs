@@ -28,6 +28,9 @@ const ATTEMPTS_MAX: u32 = 50;
 /// reach this node meanwhile.
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(4);
 
+/// Maximum number of sessions that wait for deletion. A client that is not noted repeats its CONNECT.
+const OWNERLESS_SESSIONS_MAX: usize = 4_096;
+
 /// The batch size for committing a settings update that is too large for a single change.
 const BATCH_BYTES: usize = 512 << 10;
 /// The first feature level at which the settings may exceed the size limit of a single change.
@@ -45,15 +48,6 @@ enum Origin {
     Settings,
 }
 
-/// The evidence that a user has been removed from the password file.
-#[derive(Clone, Copy, Debug)]
-pub enum RemovalEvidence {
-    /// A reload has removed the user's entry.
-    LeftPasswordFile,
-    /// The user has no password entry, yet owns a session whose client identifier another client was refused.
-    BlocksClientId,
-}
-
 /// The state that the node derives from the settings.
 #[derive(Default)]
 pub(super) struct AccessState {
@@ -65,10 +59,9 @@ pub(super) struct AccessState {
     /// The `[protection]` section. `None` if the embedding program sets the core's limits itself.
     protection: Option<ProtectionOptions>,
     transport: Option<TransportHook>,
-    /// Users who no longer exist at this node, and may still own sessions.
-    missing_users: BTreeMap<String, RemovalEvidence>,
-    /// The users of the password file who have logged in with a client certificate since startup.
-    certificate_logins: BTreeSet<String>,
+    /// The client identifiers that block another user's clean start, each with its owner, who does not exist at
+    /// this node.
+    ownerless_sessions: BTreeMap<String, String>,
     /// The digests of the password file and of the file's rules, computed on demand.
     file_digests: OnceCell<[Vec<u8>; 2]>,
     /// The files and security settings in which the members differ.
@@ -112,18 +105,12 @@ impl<S: Stream> Node<S> {
         if let Some(new) = passwords {
             self.audit.record("changed", json!({ "what": "users", "users": new.users() }));
             if let Some(file) = &mut self.authenticator.files.passwords {
-                let old = std::mem::replace(file, new.clone());
-                // An empty password file is more likely an accident than the removal of every user.
-                let removed = old.entries().filter(|(name, _)| new.users() > 0 && !new.contains_user(name));
-                self.access
-                    .missing_users
-                    .extend(removed.map(|(name, _)| (name.to_owned(), RemovalEvidence::LeftPasswordFile)));
+                *file = new;
             }
         }
         self.access.file_digests.take();
         self.access.applied = None;
         self.apply_access(Origin::Files);
-        self.request_cleanup();
     }
 
     /// Replaces the `[protection]` options, of which the [run-time limits](limits) take effect.
@@ -185,23 +172,6 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn set_member_differences(&mut self, differences: Vec<String>) {
         self.access.member_differences = differences;
-    }
-
-    /// Records a login by certificate, so that removing the user's password keeps the sessions.
-    pub(super) fn note_certificate_login(&mut self, conn: ConnId) {
-        if let Some(user) = self.certified_user(conn)
-            && self.authenticator.files.hash_of(user).is_some()
-        {
-            self.access.certificate_logins.insert(user.to_owned());
-        }
-    }
-
-    /// The users who are known to have a client certificate.
-    #[doc(hidden)]
-    pub fn certificate_users(&self) -> BTreeSet<String> {
-        let clients = self.broker.connected().into_iter();
-        let connected = clients.filter_map(|client| self.certified_user(client.conn).map(str::to_owned));
-        connected.chain(self.access.certificate_logins.iter().cloned()).collect_btree()
     }
 
     /// Commits the entries that `plan` derives from the current files and settings, and returns the
@@ -269,14 +239,27 @@ impl<S: Stream> Node<S> {
         Ok(())
     }
 
-    /// Takes the users whose sessions may need to be deleted, once there are any.
+    /// Takes the client identifiers that block another user's clean start, each with its owner, once there are any.
+    /// This node does not know these owners.
     #[doc(hidden)]
-    pub fn poll_missing_users(&mut self, context: &Context<'_>) -> Poll<BTreeMap<String, RemovalEvidence>> {
-        if self.access.missing_users.is_empty() {
+    pub fn poll_ownerless_sessions(&mut self, context: &Context<'_>) -> Poll<BTreeMap<String, String>> {
+        if self.access.ownerless_sessions.is_empty() {
             self.access.cleanup_waker = Some(context.waker().clone());
             return Poll::Pending;
         }
-        Poll::Ready(std::mem::take(&mut self.access.missing_users))
+        Poll::Ready(std::mem::take(&mut self.access.ownerless_sessions))
+    }
+
+    /// Passes the current permissions of some disconnected sessions to their shards, so that a withdrawal locks
+    /// their queues. Each call continues with further sessions.
+    #[doc(hidden)]
+    pub fn review_absent_sessions(&mut self) {
+        let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
+        let current =
+            |client_id: &str, owner: Option<&str>| self.authenticator.permissions_of_absent(client_id, owner);
+        if admin.review_absent_sessions(self.clock.now(), &current) {
+            self.schedule_turn();
+        }
     }
 
     /// Whether `user` certainly cannot log in to this node. False if the node accepts client
@@ -326,6 +309,7 @@ impl<S: Stream> Node<S> {
         }
         if affects_all || !changed_users.is_empty() {
             self.recheck_clients(&changed_users, origin, affects_all);
+            self.review_absent_sessions();
         }
         if touches(limits::PREFIX) || touches(revocations::PREFIX) {
             self.apply_limits_and_revocations(&settings);
@@ -423,19 +407,17 @@ impl<S: Stream> Node<S> {
         is_banned
     }
 
-    /// Schedules session cleanup for users who no longer exist, but own a session that caused another client
-    /// to be refused.
-    pub(super) fn note_blocking_owners(&mut self) {
+    /// Schedules the deletion of the sessions that have blocked another user's clean start, if their owners no
+    /// longer exist.
+    pub(super) fn note_blocking_sessions(&mut self) {
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
-        for owner in admin.take_blocking_owners() {
-            if self.is_user_known_absent(&owner) {
-                self.access.missing_users.insert(owner.to_string(), RemovalEvidence::BlocksClientId);
-                self.request_cleanup();
+        for (client_id, owner) in admin.take_blocking_sessions() {
+            if self.is_user_known_absent(&owner)
+                && self.access.ownerless_sessions.len() < OWNERLESS_SESSIONS_MAX
+            {
+                self.access.ownerless_sessions.insert(client_id.to_string(), owner.to_string());
+                self.access.cleanup_waker.take().into_iter().for_each(Waker::wake);
             }
         }
-    }
-
-    fn request_cleanup(&mut self) {
-        self.access.cleanup_waker.take().into_iter().for_each(Waker::wake);
     }
 }

@@ -54,6 +54,9 @@ pub trait AlertHost {
     /// The disconnected clients with a recording subscription in a shard that this node leads.
     fn absent_recorders(&self) -> Vec<String>;
 
+    /// The clients and shared subscriptions with a locked queue in a shard that this node leads.
+    fn locked_queues(&self) -> Vec<String>;
+
     /// The number of failed logins for the archive's history.
     fn refused_readers(&self) -> u64;
 

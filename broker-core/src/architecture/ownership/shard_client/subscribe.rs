@@ -27,9 +27,8 @@ impl ShardClient {
         is_joining: bool,
         gateway: &Gateway,
     ) {
-        // The shards need a session's read permissions only for shared subscriptions. A session
-        // that has no queue at any shard has no shared subscription, unless it is subscribing right
-        // now.
+        // A session that has no queue at any shard has no subscription that needs read permissions, unless it is
+        // subscribing right now.
         let may_be_member =
             is_joining || self.placement.all().any(|shard| gateway.conns.has_shard_queue(conn, shard));
         if self.level >= FeatureLevel::READ_RULES && may_be_member {

@@ -145,6 +145,7 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
 fn withheld(model: &Model<'_>, client: &str, between: Range<RecordIndex>) -> usize {
     let records = &model.history.records[between];
     let withheld = records.iter().filter(|record| match &record.what {
+        What::Broker { event: Event::Locked { client_id: whose, .. }, .. } => whose == client,
         What::Broker { event: Event::Dropped { client_id: Some(whose), reason, .. }, .. } => {
             whose == client && matches!(reason, DropReason::NotAuthorized | DropReason::PacketTooLarge)
         }

@@ -15,6 +15,7 @@ use std::cell::LazyCell;
 ///   further QoS 1 copies, and they acknowledge a message before they route it.
 /// - Messages that their publisher sent again, and will messages, whose copies `WillSent` (checker 29)
 ///   counts.
+/// - A QoS 1 message that was locked after its first copy. It then gets a new packet identifier.
 /// - Copies with RETAIN, which `RetainHandling` (checker 28) counts.
 /// - Topics that a shared subscription matches, because a group redelivers older messages. Topics that a
 ///   subscription of a possibly resumed earlier session matches.
@@ -38,6 +39,7 @@ fn first_extra(model: &Model<'_>) -> Option<Violation> {
             let is_plain = is_judged!("live deliveries",
                 message.sent.len() > 1 || message.will_of.is_some() => "the message is a will or was resent",
                 subs.iter().any(is_special) => "a shared or inherited subscription matches",
+                model.is_unlocked_copy(session, delivery) => "the message was locked after its first copy",
             );
             match delivery.copy {
                 Copy::First => {

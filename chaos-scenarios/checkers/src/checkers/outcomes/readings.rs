@@ -224,11 +224,6 @@ impl Translator<'_, '_> {
     ) -> Consumer {
         let model = self.model;
         let conns = || life.conns.iter().map(|conn| &model.conns[conn]);
-        let is_forbidden = |topic: &&&str| {
-            TopicName::parse((**topic).into()).is_ok_and(|topic| {
-                conns().any(|conn| model.may(conn, Action::Subscribe, &topic) != Some(true))
-            })
-        };
         let restricted = topics.iter().take_while(|_| !model.scenario.acl.is_empty());
         let tags = model.deliveries_of(life.no).iter().filter_map(|delivery| delivery.tag);
         let successor = model.lives.get(life.no.0 + 1).filter(|next| next.previous == Some(life.no));
@@ -236,6 +231,14 @@ impl Translator<'_, '_> {
         let next = successor.and_then(|next| next.conns.first());
         let attempts = model.by_client_id[life.client_id].iter().take_while(|conn| Some(*conn) != next);
         let attempts = || attempts.clone().map(|conn| &model.conns[conn]).chain(conns());
+        // A group skips a message while none of its members may read it, including the absent ones.
+        let is_member = model.subs_of(life.no).iter().any(|sub| sub.is_shared());
+        let is_forbidden = |topic: &&&str| {
+            TopicName::parse((**topic).into()).is_ok_and(|topic| {
+                attempts().any(|conn| model.may(conn, Action::Subscribe, &topic) != Some(true))
+                    || (is_member && !model.may_always_read(life.client_id, &topic))
+            })
+        };
         let current = life.conns.last().filter(|_| life.at_rest);
         let broken =
             attempts().filter(|it| Some(&it.id) != current && (it.accepted().is_some() || it.unanswered()));

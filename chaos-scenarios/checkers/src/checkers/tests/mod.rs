@@ -10,6 +10,7 @@ mod flow;
 mod health;
 mod levels;
 mod liveness;
+mod locked_backlog;
 mod qos2;
 mod reports;
 mod resend;

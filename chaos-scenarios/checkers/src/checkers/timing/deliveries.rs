@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   certainly existed since the publish and no other member can have been connected since then.
 /// - A message need not arrive if it may have expired by the deadline, has a recorded drop reason other than
 ///   the end of the session, or may be forbidden. A will that cannot be retained must still arrive.
+/// - A message that was locked, because its subscriber had lost the permission to read it, has no deadline.
 /// - A message also need not arrive unless the session was certainly
 ///   subscribed until the deadline, with QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
@@ -119,7 +120,10 @@ fn late_delivery(
         {
             let is_pending = |message: &Published<'_>| {
                 arrivals.get(&message.tag).is_some_and(|(place, is_live)| {
-                    *is_live && model.at(*place) >= until && !is_shared(model, session, message)
+                    *is_live
+                        && model.at(*place) >= until
+                        && !is_shared(model, session, message)
+                        && !model.was_withheld(session, message.tag, 0..*place)
                 })
             };
             let candidates =

@@ -58,7 +58,8 @@ fn slow_connection(
         let first = excesses.partition_point(|(from, ..)| *from < queued_at);
         let during = excesses[first..].iter().take_while(|(_, until, _)| *until <= arrived_at);
         let (count, excess) = (during.clone().count(), during.map(|(.., excess)| *excess).sum::<Duration>());
-        (count > 1 && excess > budget.response()).then(|| {
+        let was_locked = || model.was_withheld(session, message.tag, 0..delivery.place);
+        (count > 1 && excess > budget.response() && !was_locked()).then(|| {
             let what = format!(
                 "{} on '{}' was accepted at {} and reached '{}' at {}; meanwhile the idle subscriber waited {count} \
                  times, for {:.3} s more than the network and the disks need",

@@ -31,8 +31,6 @@ pub(in crate::admin_api) struct FindUsers(pub(in crate::admin_api) BTreeSet<Stri
 pub(in crate::admin_api) struct FoundUsers {
     /// The users who can log in with a password.
     pub(in crate::admin_api) with_password: BTreeSet<String>,
-    /// The users who are known to have a client certificate.
-    pub(super) with_certificate: BTreeSet<String>,
     pub(super) accepts_certificates: bool,
 }
 
@@ -96,10 +94,8 @@ pub(super) fn register(server: &Rc<Server>) {
 fn find_users(server: &Server, mut names: BTreeSet<String>) -> FoundUsers {
     let node = server.cluster.node().borrow();
     let (settings, accepts_certificates) = (node.settings(), server.listeners().have_certificate_users());
-    let with_certificate =
-        if accepts_certificates { &node.certificate_users() & &names } else { BTreeSet::new() };
     names.retain(|name| users::exists(node.file_access(), &settings, name));
-    FoundUsers { with_password: names, with_certificate, accepts_certificates }
+    FoundUsers { with_password: names, accepts_certificates }
 }
 
 fn security_digests(server: &Server) -> BTreeMap<String, String> {

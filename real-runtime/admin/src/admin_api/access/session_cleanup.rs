@@ -1,9 +1,9 @@
-//! Deletes the sessions of removed users, so that they stop queueing and release their client
-//! identifiers.
+//! Deletes the sessions of removed users, so that they stop queueing and release their client identifiers.
 //!
 //! Removing a user through the API also commits a *purge marker*, a replicated note that the sessions must be
-//! deleted, so any member can finish an interrupted deletion. After a removal from a password file, the
-//! sessions are deleted only once no member knows the user, because the files are updated one by one.
+//! deleted, so any member can finish an interrupted deletion. A removal from a password file may be a mistake, and
+//! only locks the user's queues. Such a session is deleted if another user asks for a clean start with its client
+//! identifier, and no member knows the owner.
 
 use super::calls::{FindUsers, FoundUsers};
 use crate::admin_api::state::Server;
@@ -11,14 +11,13 @@ use broker_core::internal::admin::{AdminError, Command, Outcome, Settings};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::escape::plain;
 use quorate_node::access::users;
-use quorate_node::node::{Node, RemovalEvidence};
+use quorate_node::node::Node;
 use quorate_node::production::ProductionNode;
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The delay before retrying a postponed or interrupted deletion of a removed user's sessions.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -31,7 +30,7 @@ pub(in crate::admin_api) async fn purge(node: &ProductionNode, name: &str) -> Re
         // The user was added again, or another member has finished the deletion.
         return Ok(0);
     }
-    let sessions = delete_sessions(node, name).await?;
+    let sessions = delete_sessions(node, name, Command::DeleteSessionsOf { user: name.into() }).await?;
     Node::update_settings(node, |_, settings| {
         let is_own = claim_of(settings, name) == claim;
         Ok((is_own.then(|| users::end_purge(name)).into_iter().collect(), sessions))
@@ -76,46 +75,29 @@ fn claim_of(settings: &Settings, name: &str) -> Option<u64> {
     users::purges(settings).find(|(user, _)| *user == name).map(|(_, claim)| claim)
 }
 
-/// Deletes the sessions of users who are missing from the password files of all members.
-pub(super) async fn follow_password_file(server: Rc<Server>) {
+/// Deletes the sessions that block another user's clean start, if no member knows their owners. The refused client
+/// repeats its CONNECT, so a failed attempt needs no retry.
+pub(super) async fn release_client_ids(server: Rc<Server>) {
     let node = server.cluster.node();
-    let mut pending = BTreeMap::new();
     loop {
-        let missing = poll_fn(|context| node.borrow_mut().poll_missing_users(context));
-        let missing = match pending.is_empty() {
-            true => missing.await,
-            false => timeout(RETRY_INTERVAL, missing).await.unwrap_or_default(),
-        };
-        pending.extend(missing);
-        let responses = server.cluster.call_all(&FindUsers(pending.keys().cloned().collect_btree())).await;
-        let is_complete = responses.values().all(Result::is_ok);
-        let found: Vec<&FoundUsers> = responses.values().flatten().collect();
-        pending.retain(|name, evidence| {
-            !found.iter().any(|member| may_use_certificate(member, name, *evidence))
-        });
-        let unknown = |name: &&String| !found.iter().any(|member| member.with_password.contains(*name));
-        let removed: Vec<String> = pending.keys().filter(|_| is_complete).filter(unknown).cloned().collect();
-        for name in removed {
-            // The user may have been added again while this loop deleted another user's sessions.
-            if exists(node, &name) {
+        let sessions = poll_fn(|context| node.borrow_mut().poll_ownerless_sessions(context)).await;
+        let responses = server.cluster.call_all(&FindUsers(sessions.values().cloned().collect_btree())).await;
+        for (client_id, name) in sessions {
+            let is_unknown =
+                |member: &FoundUsers| !member.accepts_certificates && !member.with_password.contains(&name);
+            // The user may have been added again while this loop deleted other sessions.
+            if !responses.values().all(|response| response.as_ref().is_ok_and(is_unknown))
+                || exists(node, &name)
+            {
                 continue;
             }
-            match delete_sessions(node, &name).await {
-                Ok(_) => drop(pending.remove(&name)),
-                Err(error) => {
-                    log_postponed(&name, &error);
-                    break;
-                }
+            let command =
+                Command::DeleteOwnedSession { client_id: client_id.into(), user: name.as_str().into() };
+            if let Err(error) = delete_sessions(node, &name, command).await {
+                log_postponed(&name, &error);
+                break;
             }
         }
-        pending.retain(|name, _| !exists(node, name));
-    }
-}
-
-fn may_use_certificate(member: &FoundUsers, name: &str, evidence: RemovalEvidence) -> bool {
-    match evidence {
-        RemovalEvidence::LeftPasswordFile => member.with_certificate.contains(name),
-        RemovalEvidence::BlocksClientId => member.accepts_certificates,
     }
 }
 
@@ -124,8 +106,8 @@ fn exists(node: &ProductionNode, name: &str) -> bool {
     users::exists(node.file_access(), &node.settings(), name)
 }
 
-async fn delete_sessions(node: &ProductionNode, name: &str) -> Result<u64, AdminError> {
-    let outcome = Node::execute_command(node, Command::DeleteSessionsOf { user: name.into() }).await?;
+async fn delete_sessions(node: &ProductionNode, name: &str, command: Command) -> Result<u64, AdminError> {
+    let outcome = Node::execute_command(node, command).await?;
     let Outcome::Deleted { sessions } = outcome else { return Err(AdminError::Undecided) };
     if sessions > 0 {
         tracing::info!(

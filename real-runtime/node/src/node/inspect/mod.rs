@@ -296,6 +296,10 @@ impl<S: Stream> AlertHost for Node<S> {
         browser.absent_recorders().map(str::to_owned).collect()
     }
 
+    fn locked_queues(&self) -> Vec<String> {
+        self.browse().map(|browser| browser.locked_queues().collect()).unwrap_or_default()
+    }
+
     fn refused_readers(&self) -> u64 {
         self.authenticator.refused_readers
     }

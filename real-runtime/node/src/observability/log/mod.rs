@@ -183,6 +183,12 @@ impl EventLog {
                     client, topic = &**topic, bytes, %begins, reason = ?reason, "message dropped"
                 );
             }
+            Event::Locked { client_id, topic, .. } => {
+                debug!(
+                    name: "message_locked", target: "clients",
+                    client = &**client_id, topic = &**topic, "queued message locked"
+                );
+            }
             Event::BacklogDropped { client_id, count, reason } => {
                 debug!(
                     name: "backlog_dropped", target: "clients",

@@ -1,6 +1,6 @@
 //! `quorate acl`: manages and tests the access rules of all nodes.
 
-use super::shared::{name_of, notes, print_change};
+use super::shared::{count_sessions, name_of, notes, print_change};
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, print_result, table};
@@ -10,6 +10,8 @@ use quorate_common::admin_types::v1::access::{
     AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, SettingsChanged,
 };
 use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_common::output::write_stderr;
 
 /// List, add, remove and test access rules, on all nodes
 #[derive(Args)]
@@ -121,9 +123,19 @@ fn add(api: &mut Api, admin: &AdminOptions, options: &AddOptions) -> Result<(), 
 }
 
 fn remove(api: &mut Api, admin: &AdminOptions, id: u64, confirmation: Confirmation) -> Result<(), Failure> {
-    let rule = api.list::<Rule>("/acl", None)?.items.into_iter().find(|rule| rule.id == Some(id));
-    let description = rule.map(|rule| format!(" ({})", describe(&rule))).unwrap_or_default();
-    confirmation.ask(&format!("remove rule {id}{description}"))?;
+    let rules = api.list::<Rule>("/acl", None)?.items;
+    let rule = rules.iter().find(|rule| rule.id == Some(id));
+    let description = rule.map(|rule| format!(" ({})", describe(rule))).unwrap_or_default();
+    let mut action = format!("remove rule {id}{description}");
+    if rule.is_some() && rules.len() == 1 {
+        let (_, messages) = count_sessions(api, None)?;
+        action +=
+            &format!(", the last one, which denies all access and locks {messages} until you add a rule");
+        if confirmation.yes {
+            write_stderr(&format!("note: this will {}\n", plain(&action)));
+        }
+    }
+    confirmation.ask(&action)?;
     print_change(admin.format, &api.delete(&format!("/acl?id={id}"))?, &format!("removed rule {id}"))
 }
 

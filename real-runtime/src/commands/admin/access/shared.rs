@@ -1,10 +1,12 @@
 //! The confirmation and output that the access commands share.
 
-use crate::commands::admin::api::Api;
+use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
+use crate::commands::admin::listing::queued_messages;
 use crate::commands::admin::render::{Format, print_result};
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::access::{SettingsChanged, UserPage};
+use quorate_common::admin_types::v1::sessions::{SessionSort, SessionSummary, SessionsQuery};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use serde::Serialize;
@@ -38,4 +40,13 @@ pub(in crate::commands) fn print_change(
 pub(in crate::commands) fn notes(warnings: &[impl AsRef<str>]) -> String {
     let lines: Vec<String> = warnings.iter().map(|text| format!("note: {}", plain(text.as_ref()))).collect();
     lines.join("\n")
+}
+
+/// The number of sessions of `user` or of all users, and a phrase for the number of their queued messages.
+pub(super) fn count_sessions(api: &mut Api, user: Option<&str>) -> Result<(u64, String), Failure> {
+    let (user, sort) = (user.map(str::to_owned), Some(SessionSort::Client));
+    let query = SessionsQuery { user, sort, ..SessionsQuery::default() };
+    let sessions = api.list::<SessionSummary>(&with_query("/sessions", &query), None)?;
+    let messages = sessions.items.iter().map(|session| session.messages).sum();
+    Ok((sessions.total, queued_messages(sessions.is_complete.then_some(messages))))
 }

@@ -1,10 +1,10 @@
 //! `quorate users`: manages the users of all nodes.
 
-use super::shared::{confirm_password_checks, name_of, notes, print_change};
+use super::shared::{confirm_password_checks, count_sessions, name_of, notes, print_change};
 use super::user_import;
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
-use crate::commands::admin::listing::{ago, list_table};
+use crate::commands::admin::listing::{ago, counted, list_table, queued_messages};
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::passwd::read_password;
 use clap::{Args, Subcommand};
@@ -43,7 +43,7 @@ enum Action {
     Passwd(PasswordOptions),
     /// Print a random password that gets a fast hash; changes no user
     GeneratePassword,
-    /// Remove a user, and delete the user's sessions
+    /// Remove a user, and delete the user's sessions and queued messages
     Remove {
         /// The user's name
         #[arg(value_name = "USER")]
@@ -96,18 +96,7 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
             let result = json!({ "password": password });
             print_result(admin.format, &result, |_| password)
         }
-        Action::Remove { name, confirmation } => {
-            let mut api = admin.connect()?;
-            confirmation
-                .ask(&format!("remove {name:?}, and delete that user's sessions and queued messages"))?;
-            let changed: SettingsChanged = api.delete(&with_query("/user", &[("name", name)]))?;
-            let sessions = changed.deleted_sessions.map(|count| format!("; sessions deleted: {count}"));
-            print_change(
-                admin.format,
-                &changed,
-                &format!("removed user {name}{}", sessions.unwrap_or_default()),
-            )
-        }
+        Action::Remove { name, confirmation } => remove(&mut admin.connect()?, admin, name, *confirmation),
         Action::Unset { name, confirmation } => {
             let mut api = admin.connect()?;
             confirmation.ask(&format!("make the entry of {name:?} in the password files valid again"))?;
@@ -115,6 +104,27 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
             print_change(admin.format, &changed, &format!("removed the override of {name}"))
         }
     }
+}
+
+fn remove(
+    api: &mut Api,
+    admin: &AdminOptions,
+    name: &str,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let losses = match count_sessions(api, Some(name))? {
+        (0, _) => "who has no session".to_owned(),
+        (sessions, messages) => format!(
+            "{} with {messages}, and any shared subscription that has no other member",
+            counted(sessions, "session")
+        ),
+    };
+    confirmation.ask_to_delete(&format!("the user {name:?}, {losses}"))?;
+    let changed: SettingsChanged = api.delete(&with_query("/user", &[("name", name)]))?;
+    let deleted = changed.deleted_sessions.filter(|sessions| *sessions > 0).map(|sessions| {
+        format!(", and {} with {}", counted(sessions, "session"), queued_messages(changed.deleted_messages))
+    });
+    print_change(admin.format, &changed, &format!("removed user {name}{}", deleted.unwrap_or_default()))
 }
 
 fn list(api: &mut Api, admin: &AdminOptions) -> Result<(), Failure> {

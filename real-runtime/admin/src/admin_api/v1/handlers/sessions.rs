@@ -24,17 +24,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of bytes of each queued payload that a response shows to the admin role.
 const QUEUED_PAYLOAD_BYTES_MAX: usize = 4 << 10;
+/// The number of sessions whose queues one query of the shards counts.
+const COUNTED_SESSIONS: usize = 1_000;
 const NO_SESSION: &str = "session has this client identifier";
 const NOT_STUCK: &str = "retransmitted message that is still queued has ended two connections of this client";
 
-/// Lists one page of sessions. A session's queue is spread over several shards, so this takes up to three
-/// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
-/// exact queue sizes.
 pub(in crate::admin_api::v1) async fn list(
     call: Call,
     query: SessionsQuery,
     (): (),
 ) -> Result<Json<List<SessionSummary>>, ApiError> {
+    read_page(&call, query).await.map(Json)
+}
+
+/// The number of messages in the queues of `user`, or in all queues. `None` if a node does not respond.
+pub(super) async fn count_queued(call: &Call, user: Option<&str>) -> Option<u64> {
+    let (mut count, mut cursor) = (0, None);
+    loop {
+        let (user, limit) = (user.map(str::to_owned), Some(COUNTED_SESSIONS));
+        let query = SessionsQuery { search: None, user, sort: Some(SessionSort::Client), limit, cursor };
+        let page = read_page(call, query).await.ok().filter(|page| page.is_complete)?;
+        count += page.items.iter().map(|session| session.messages).sum::<u64>();
+        cursor = page.next_cursor;
+        if cursor.is_none() {
+            return Some(count);
+        }
+    }
+}
+
+/// Lists one page of sessions. A session's queue is spread over several shards, so this takes up to three
+/// queries of all shards: for the longest queues (if sorting by length), for the sessions, and for their
+/// exact queue sizes.
+async fn read_page(call: &Call, query: SessionsQuery) -> Result<List<SessionSummary>, ApiError> {
     let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
     let mut lengths: BTreeMap<String, u64> = BTreeMap::new();
     if matches!(query.sort.unwrap_or_default(), SessionSort::Messages) {
@@ -47,9 +68,9 @@ pub(in crate::admin_api::v1) async fn list(
     let members = call.cluster().read_shards(&request).await;
     let page = request.pager.merge(members.responses.into_values(), |(key, _)| key.clone());
     let mut items: Vec<SessionSummary> = page.items.into_iter().map(|(_, session)| session).collect();
-    let is_complete = add_queue_sizes(&call, &mut items).await && members.has_all_shards;
-    add_local_subscriptions(&call, &mut items).await;
-    Ok(Json(List { items, total: page.total, next_cursor: page.next_cursor, is_complete }))
+    let is_complete = add_queue_sizes(call, &mut items).await && members.has_all_shards;
+    add_local_subscriptions(call, &mut items).await;
+    Ok(List { items, total: page.total, next_cursor: page.next_cursor, is_complete })
 }
 
 /// Adds the subscriptions of clean sessions, which only their clients' nodes know. A node that is down or

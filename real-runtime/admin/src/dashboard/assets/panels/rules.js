@@ -7,6 +7,7 @@ import { fieldRow, selectField, textField } from "../fields.js";
 import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { actionColumn, button } from "../tables.js";
+import { queuedMessages } from "./queued.js";
 
 const ACTIONS = { all: "publish and subscribe", publish: "publish", subscribe: "subscribe" };
 
@@ -82,10 +83,18 @@ const addRule = defaultAccess =>
     },
   });
 
-const removeRule = rule =>
+/** Warns if the only rule is about to be removed. The list on the page may be filtered. */
+async function lastRuleWarning() {
+  const rules = await fetchJson("acl", { limit: 1 }).catch(() => null);
+  if (rules?.total !== 1) return [];
+  const text = ` It is the last rule. Until you add one, all access is denied, which locks ${await queuedMessages()}.`;
+  return [make("span", { class: "caution" }, text)];
+}
+
+const removeRule = async rule =>
   openForm({
     title: "Remove the rule?",
-    text: ["The rule is: ", ...describe(rule), ". Its removal also applies to connected clients."],
+    text: ["The rule is: ", ...describe(rule), ". Its removal also applies to connected clients.", ...(await lastRuleWarning())],
     submit: "Remove rule",
     isDestructive: true,
     run: async () => withWarnings(await send("DELETE", "acl", { query: { id: rule.id } }), "Removed the rule."),

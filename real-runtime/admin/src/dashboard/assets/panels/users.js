@@ -8,6 +8,7 @@ import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { plural } from "../numbers.js";
 import { actionColumn, age, optional } from "../tables.js";
+import { queuedMessages } from "./queued.js";
 
 export function usersPanel(panel) {
   const listing = new Listing(panel, {
@@ -91,15 +92,16 @@ const changePassword = ({ name }) =>
     },
   });
 
-const removeUser = ({ name }) =>
+const removeUser = async ({ name }) =>
   openForm({
     title: "Remove the user?",
-    text: ["This ends all connections of ", untrusted(name), ", and deletes the user's sessions and queued messages."],
+    text: ["This ends all connections of ", untrusted(name), `, and deletes the user's sessions with ${await queuedMessages(name)}.`],
     submit: "Remove user",
     isDestructive: true,
     run: async () => {
       const result = await send("DELETE", "user", { query: { name } });
-      const sessions = result.deleted_sessions ? ` and ${plural(result.deleted_sessions, "session")}` : "";
+      const messages = typeof result.deleted_messages === "number" ? ` with ${plural(result.deleted_messages, "queued message")}` : "";
+      const sessions = result.deleted_sessions ? ` and ${plural(result.deleted_sessions, "session")}${messages}` : "";
       return withWarnings(result, "Removed the user ", untrusted(name), `${sessions}.`);
     },
   });

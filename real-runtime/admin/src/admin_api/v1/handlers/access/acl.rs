@@ -5,6 +5,7 @@ use crate::admin_api::activity::cluster_time_ms;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::handlers::sessions::count_queued;
 use broker_core::auth::{Action, Permissions};
 use broker_core::internal::admin::Settings;
 use broker_core::{TopicFilter, TopicName};
@@ -21,6 +22,7 @@ use quorate_node::access::{FileAccess, users};
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::search::Search;
 use serde_json::json;
+use std::cell::Cell;
 
 type Changed = Result<Json<SettingsChanged>, ApiError>;
 
@@ -72,18 +74,24 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
 
 pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQuery, (): ()) -> Changed {
     call.audit(json!({ "id": id }));
-    let changed = commit(&call, |files, settings, changed| {
+    let is_last = Cell::new(false);
+    let changed = commit(&call, |files, settings, _| {
         let mut list = RuleList::read(settings).unwrap_or_default();
         let index = list.rules.iter().position(|stored| stored.id == id).ok_or_else(|| {
             ApiError::not_found(format!("no replicated rule has the identifier {id}; see `quorate acl list`"))
         })?;
         call.audit(json!({ "rule": list.rules.remove(index).rule }));
-        if list.rules.is_empty() && files.acl.is_empty() {
-            changed.warnings.push("no rule is left, so all access is denied until you add one".to_owned());
-        }
+        is_last.set(list.rules.is_empty() && files.acl.is_empty());
         Ok(vec![list.entry()])
     });
-    changed.await.map(Json)
+    let mut changed = changed.await?;
+    if is_last.get() {
+        let count = count_queued(&call, None).await.map(|count| format!(" ({count})")).unwrap_or_default();
+        changed.warnings.push(format!(
+            "no rule is left, so all access is denied and the queued messages{count} are locked until you add one"
+        ));
+    }
+    Ok(Json(changed))
 }
 
 pub(in crate::admin_api::v1) async fn test(

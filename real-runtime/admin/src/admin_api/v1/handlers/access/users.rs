@@ -8,6 +8,7 @@ use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::devices::with_view;
+use crate::admin_api::v1::handlers::sessions::count_queued;
 use broker_core::internal::admin::{SETTINGS_BYTES_MAX, Settings};
 use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::{
@@ -170,8 +171,12 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
                        `quorate revocations add` or `quorate bans add --user`";
         changed.warnings.push(warning.to_owned());
     }
+    let messages = count_queued(&call, Some(&name)).await;
     match session_cleanup::purge(call.node(), &name).await {
-        Ok(sessions) => changed.deleted_sessions = Some(sessions),
+        Ok(sessions) => {
+            changed.deleted_sessions = Some(sessions);
+            changed.deleted_messages = messages;
+        }
         Err(error) => changed.warnings.push(format!("the user's sessions will be deleted later: {error}")),
     }
     Ok(Json(changed))
