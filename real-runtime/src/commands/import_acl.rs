@@ -7,6 +7,9 @@
 //! A line that cannot be converted with the same meaning fails the import, because a missing denial
 //! would grant access. Only lines without an effect in mosquitto, and grants of topics with a literal
 //! `%c` or `%u`, are skipped.
+//!
+//! The import fails on an unknown access type, a topic with a space and no access type, a tab after the access type,
+//! `%c` or `%u` in a denial of a topic, and topics for a user name with `*`, which is a wildcard in Quorate.
 
 use crate::commands::output::print;
 use clap::Args;

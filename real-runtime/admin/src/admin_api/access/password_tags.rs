@@ -3,6 +3,9 @@
 //!
 //! Each member pulls new entries from all others, page by page. No member can push entries into another's
 //! cache.
+//!
+//! Tags are encrypted even without TLS, with a key from an ephemeral X25519 exchange and the cluster secret. So a
+//! recording of the links reveals only their approximate number, even to somebody who knows the secret.
 
 use super::sealed::{KeyPair, PublicKey, Sealed};
 use crate::admin_api::member_handlers::register;

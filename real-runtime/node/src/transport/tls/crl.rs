@@ -6,6 +6,15 @@
 //!
 //! rustls has a CRL check of its own, which is not used: it rejects version 1, the default of
 //! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
+//!
+//! Every CRL applies to the certificates of clients, members and intermediate CAs, and an entry revokes even if a later
+//! CRL omits it. A file may have 16 MiB.
+//!
+//! | CRL | effect |
+//! |---|---|
+//! | damaged, wrongly signed or indirect | The node does not start. A reload keeps all previous files. |
+//! | not valid yet, with an unknown critical extension, from a CA without `cRLSign`, or fitting a CA by name and key identifier but not by signature | All certificates of that CA are refused. |
+//! | outdated, or from an unknown issuer | It applies, with a warning. |
 
 use super::crl_scope::CrlScope;
 use super::error::{Defect, TlsConfigError};

@@ -1,4 +1,8 @@
 //! The node's certificate and private key, and the CAs that it trusts for clients and members.
+//!
+//! A node checks these files every 15 s, and reloads them when two checks in a row find the same change. Such a reload
+//! trusts an added CA, but drops no revocation, and fails if a CRL is missing or older than before. After a failure, the
+//! previous files apply until the next change.
 
 use super::anchors::TrustAnchors;
 use super::crl::{Crl, Revocations};

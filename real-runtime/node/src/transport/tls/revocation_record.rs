@@ -2,6 +2,9 @@
 //!
 //! A CRL can vanish, be truncated, or be reissued from an outdated database. So its entries outlast an automatic
 //! reload and, through the file `revocations` in the data directory, a restart.
+//!
+//! A node with a new data directory knows only the present CRLs. If a root CA is replaced by one with the same name and
+//! another key, its entries are suspended, and apply again if it returns.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

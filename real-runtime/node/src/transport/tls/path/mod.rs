@@ -4,6 +4,10 @@
 //! only that CA's name and key, and ignores key usages. So each path that it finds is extended through the
 //! file, and must then pass the [`checks`] too. The goal is to admit no chain that OpenSSL refuses, which
 //! a differential test checks.
+//!
+//! A CA in the file takes precedence over a peer's copy, and a version 1 certificate there is a CA only if it is
+//! self-signed. An intermediate CA must be in the file if it has critical policies, or constraints on subjects, e-mail
+//! addresses or URIs. A resumed TLS session is verified like a new one.
 
 mod checks;
 mod name_constraints;

@@ -53,6 +53,15 @@ struct Report {
 }
 
 /// Add all users of a CSV file, or none, and generate missing passwords
+///
+/// The file can have up to 10,000 users, in UTF-8, UTF-16 or Windows-1252, separated by commas, semicolons, tabs or
+/// vertical bars. The user column is headed user, user name, login, name or device. Other columns, empty rows and
+/// titles are ignored. A row is refused if a spreadsheet has damaged it, or if it is a formula error or a second
+/// header, which would be a login that anybody can guess.
+///
+/// If a password is generated, all new users are written to a new file with mode 0600. A value that a spreadsheet
+/// could misread gets a leading apostrophe, which is not part of it. The file stays if the command then fails; import
+/// it in that case. With flooding, routes or tree, also import it at each other node.
 #[derive(Args)]
 pub(super) struct Options {
     /// A table with the column `user`, and optionally `password`; - for standard input
