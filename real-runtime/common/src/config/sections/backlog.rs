@@ -38,6 +38,8 @@ impl BacklogSection {
         options.policy.is_unlimited =
             self.bounded_by_disk.unwrap_or_else(|| BacklogOptions::is_unlimited_by_default(&config.limits));
         options.policy.overflow = self.when_full;
+        // The log counts each byte of a new message at least twice, so half the margin leaves all of it free on disk.
+        options.margin_bytes /= 2;
         options
     }
 }
