@@ -18,6 +18,8 @@ fn set_access(builder: &mut HistoryBuilder, client: ClientNo, allow: bool) {
 /// Bob loses access while he is away, before or after a message is queued for him, and then reconnects.
 fn withdrawal(is_standing: bool) -> (HistoryBuilder, ClientNo, Tag) {
     let mut builder = HistoryBuilder::new();
+    builder.push(What::ExactTiming);
+    builder.starts();
     let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
     builder.subscribes(bob, "t", QOS1);
     builder.leaves(bob, 0);
