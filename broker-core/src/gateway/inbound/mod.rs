@@ -311,14 +311,23 @@ impl Gateway {
     /// resend that one, so it must reconnect. For other clients this is one more refusal.
     pub(crate) fn on_behind_refusal(&mut self, conn: ConnId) {
         if self.conns.can_refuse_in_ack(conn) && self.conns.connected(conn).is_some_and(|it| it.durable) {
-            self.close_unavailable(conn, RESEND_IN_ORDER);
+            self.close_unanswered(conn, ReasonCode::ServerBusy, RESEND_IN_ORDER);
         } else {
             self.on_queue_full(conn);
         }
     }
 
     pub(super) fn close_for_full_queue(&mut self, conn: ConnId) {
-        self.refuse_to_serve(conn, ReasonCode::QuotaExceeded, "a subscriber's queue is full");
+        self.close_unanswered(conn, ReasonCode::QuotaExceeded, "a subscriber's queue is full");
+    }
+
+    /// Closes a connection without acknowledging any further publish. If the client has already sent DISCONNECT,
+    /// that packet ends the connection, so that its will is discarded. \[MQTT-3.14.4-3\]
+    fn close_unanswered(&mut self, conn: ConnId, reason: ReasonCode, why: &str) {
+        match self.conns.connected_mut(conn).filter(|connected| connected.order.has_disconnect()) {
+            Some(connected) => connected.cold.refusals.set_lingering(),
+            None => self.refuse_to_serve(conn, reason, why),
+        }
     }
 }
 

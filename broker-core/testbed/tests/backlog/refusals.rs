@@ -92,6 +92,18 @@ fn qos0_and_wills_are_never_refused() {
 }
 
 #[test]
+fn a_refusal_does_not_publish_the_will_of_a_client_that_has_sent_disconnect() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, _) = with_full_logger(shape);
+        let pump = bed.connect_with(with_will(will("state", "off", 0), v3(clean("pump"))));
+        bed.send_together([(pump, publish("lab/heat", "excess", QOS1, 1)), (pump, disconnect())]);
+        bed.advance(WAIT);
+        assert_eq!((refusals_by(&bed, "logger"), bed.next(pump), bed.is_open(pump)), (1, None, false));
+        assert!(!bed.has_event(|event| matches!(event, Event::WillSent { .. })));
+    }
+}
+
+#[test]
 fn only_a_group_with_a_durable_member_refuses() {
     for shape in [SINGLE, THREE] {
         for (connect, refusals) in [(clean("worker"), 0), (durable("worker"), 1)] {
