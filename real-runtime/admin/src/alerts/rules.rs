@@ -297,9 +297,13 @@ fn describe_drops(drops: &RecentDrops) -> (Option<&'static str>, String) {
             return (Some("retained_full"), text);
         }
         DropCause::Refused => {
+            let remedy = match drops.last_client.as_deref().is_some_and(is_archive) {
+                true => "see the alert `archive_full`",
+                false => "let that subscriber catch up, delete its session, or free some disk space",
+            };
             let text = format!(
                 "publishes were refused, {} in the last minute, most recently because the queue of {} is full; \
-                 let that subscriber catch up, delete its session, or free some disk space",
+                 {remedy}",
                 drops.count,
                 owner.unwrap_or_default()
             );
