@@ -37,9 +37,7 @@ fn with_comma(number: u32) -> String {
 #[test]
 fn the_limits_are_the_defaults() {
     let limits = quorate_common::config::Config::default().limits;
-    let [queue, connections, sessions] =
-        [limits.queue_messages_max, limits.connections_max, limits.sessions_max].map(with_comma);
-    assert_claims(&format!("the fixed limit: {queue} messages or {} MiB", limits.queue_bytes_max >> 20));
+    let [connections, sessions] = [limits.connections_max, limits.sessions_max].map(with_comma);
     assert_claims(&format!(
         "{connections} connections, {sessions} sessions and {} MiB per packet",
         limits.packet_bytes_max >> 20

@@ -37,7 +37,8 @@ fn with_queues(sessions: usize, messages: usize) -> ShardState {
 fn with_queues_at(level: FeatureLevel, sessions: usize, messages: usize) -> ShardState {
     let mut state = ShardState::standalone();
     apply(&mut state, Op::Level(level));
-    apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(BacklogOptions::new(0, 16).policy))));
+    let policy = BacklogOptions::new(0, 16).policy.at_level(level);
+    apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(policy))));
     for number in 0..sessions {
         let session = attach(&mut state, number);
         let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };

@@ -77,7 +77,9 @@ mod tests {
     #[test]
     fn clusters_start_from_each_released_level_and_from_each_mixture() {
         let levels = |seed| -> BTreeSet<FeatureLevel> {
-            (1..=5).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
+            (1..=RELEASED.len() as u32)
+                .filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from())
+                .collect()
         };
         let drawn: BTreeSet<Vec<FeatureLevel>> =
             (0..10_000).map(|seed| Vec::from_iter(levels(seed))).collect();

@@ -1,7 +1,7 @@
 //! The `[backlog]` section: the messages that wait for durable sessions.
 
+use crate::config::Config;
 use crate::config::schema::section;
-use crate::config::{Config, is_default};
 use broker_core::internal::backlog::{BacklogOptions, Overflow};
 use serde::{Deserialize, Serialize};
 
@@ -23,8 +23,6 @@ section! {
         /// unless another queue or a connected subscriber takes it. "refuse": it is always refused.
         /// "drop_newest": the session misses the message. "drop_oldest": a disconnected session loses its oldest
         /// messages instead.
-        #[serde(skip_serializing_if = "is_default")]
-        #[shorthand = "\"refuse_if_all_full\""]
         pub when_full: Overflow = Overflow::RefuseIfAllFull,
     }
 }
