@@ -60,7 +60,7 @@ impl Centralized {
     pub(super) fn mark_clean_subscriber(&self, message: &mut Rc<Message>, gateway: &mut Gateway) {
         if self.state.may_refuse_untaken()
             && !is_node(&message.publisher)
-            && gateway.has_clean_subscriber(SHARD, message)
+            && gateway.has_clean_taker(SHARD, message)
         {
             Rc::make_mut(message).mark_clean_subscriber();
         }

@@ -33,7 +33,7 @@ use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// How long a resumed MQTT 3.1.1 connection stays open after a full queue has refused its publish.
+/// How long an MQTT 3.1.1 connection stays open after a full queue has refused its publish.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 
 const RESEND_IN_ORDER: &str = "publishes are accepted again; reconnect to resend unanswered ones in order";
@@ -286,8 +286,9 @@ impl Gateway {
     /// Records that a full queue has refused a publish. Closes the connection if its acknowledgement cannot
     /// carry an error, because the publisher would consider the message accepted.
     ///
-    /// A resumed connection lingers first, and acknowledges no further publish. Its client resends the publish at
-    /// once, and may be the subscriber whose queue is full. It could otherwise never acknowledge a delivery.
+    /// The connection lingers first, and acknowledges no further publish. Its client may be the subscriber whose
+    /// queue is full, and could otherwise never acknowledge a delivery. It must also complete its accepted QoS 2
+    /// publishes, which a clean session would otherwise publish again.
     pub(crate) fn on_queue_full(&mut self, conn: ConnId) {
         self.limit_reached("queue_messages_max or queue_bytes_max", conn);
         if self.conns.can_refuse_in_ack(conn) {
@@ -297,7 +298,7 @@ impl Gateway {
             return;
         }
         let may_linger = self.is_open(conn) && self.conns.get(conn).is_some_and(|conn| conn.is_client());
-        match self.conns.connected_mut(conn).filter(|connected| may_linger && connected.is_resumed) {
+        match self.conns.connected_mut(conn).filter(|_| may_linger) {
             Some(connected) if connected.cold.refusals.is_lingering() => {}
             Some(connected) => {
                 connected.cold.refusals.set_lingering();

@@ -22,6 +22,7 @@ use self::delivery_cursor::DeliveryCursor;
 use self::delivery_queues::{DeliveryOptions, LiveMessage};
 use self::queue_cache::Pushed;
 use crate::api::TimerKind;
+use crate::auth::Action;
 use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
 use crate::base::time::Duration;
 use crate::codec::ReasonCode;
@@ -152,6 +153,15 @@ impl Gateway {
     /// Whether a clean session would receive `message` from `shard`.
     pub(crate) fn has_clean_subscriber(&mut self, shard: ShardId, message: &Message) -> bool {
         self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Passing)).next().is_some()
+    }
+
+    /// Like [`Gateway::has_clean_subscriber`], but only for a session that may read `message`, and has space for it.
+    pub(crate) fn has_clean_taker(&mut self, shard: ShardId, message: &Message) -> bool {
+        let routes = self.fan_out.routes(&self.conns, message, (shard, DeliveryPath::Passing));
+        routes.filter_map(|route| self.conns.connected(route.conn)).any(|connected| {
+            connected.permissions.allows(Action::Subscribe, &message.topic)
+                && connected.can_queue(message, &self.limits)
+        })
     }
 
     /// Delivers a message that arrived from `shard` by `path` to all matching clean sessions.

@@ -40,6 +40,7 @@ fn the_only_subscriber_gets_every_acknowledged_message() {
         assert_eq!(answer_to(&mut bed, sensor, "lab/heat", "excess"), Some(ReasonCode::QuotaExceeded));
         let old = bed.connect_with(v3(clean("old")));
         assert_eq!(answer_to(&mut bed, old, "lab/heat", "excess"), None);
+        bed.advance(WAIT);
         assert!(!bed.is_open(old));
         assert_eq!(refusals_by(&bed, "logger"), 2);
         assert!(!bed.has_event(|event| matches!(event, Event::Dropped { .. })));
@@ -78,6 +79,32 @@ fn a_full_queue_misses_a_message_that_another_subscriber_takes() {
 }
 
 #[test]
+fn on_a_single_node_a_clean_subscriber_with_a_full_queue_takes_nothing() {
+    let (mut bed, sensor) = with_full_logger(SINGLE);
+    let viewer = bed.connect_with(with_receive_max(1, clean("viewer")));
+    bed.subscribe(viewer, "lab/#");
+    let is_taken = |_: &usize| answer_to(&mut bed, sensor, "lab/heat", "new") == Some(ReasonCode::Success);
+    let taken = (0..2 * LIMIT).take_while(is_taken).count();
+    assert_eq!((taken, bed.drain(viewer).len()), (LIMIT + 1, LIMIT + 1));
+}
+
+#[test]
+fn a_refused_clean_publisher_completes_its_accepted_qos2_publishes() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, sensor) = with_logger(shape, Overflow::default());
+        bed.set_free_space(LOW_SPACE);
+        publish_readings(&mut bed, sensor, 1..LIMIT);
+        let old = bed.connect_with(v3(clean("old")));
+        bed.write(old, &[publish("lab/heat", "last", QOS2, 1), publish("lab/heat", "excess", QOS2, 2)]);
+        assert_eq!(bed.next(old), Some(Packet::PubRec(ack(1))));
+        bed.send(old, Packet::PubRel(ack(1)));
+        assert_eq!(bed.next(old), Some(Packet::PubComp(ack(1))));
+        bed.advance(WAIT);
+        assert_eq!((bed.next(old), bed.is_open(old)), (None, false));
+    }
+}
+
+#[test]
 fn qos0_and_wills_are_never_refused() {
     for shape in [SINGLE, THREE] {
         let (mut bed, _) = with_full_logger(shape);
@@ -96,7 +123,7 @@ fn a_refusal_does_not_publish_the_will_of_a_client_that_has_sent_disconnect() {
     for shape in [SINGLE, THREE] {
         let (mut bed, _) = with_full_logger(shape);
         let pump = bed.connect_with(with_will(will("state", "off", 0), v3(clean("pump"))));
-        bed.send_together([(pump, publish("lab/heat", "excess", QOS1, 1)), (pump, disconnect())]);
+        bed.write(pump, &[publish("lab/heat", "excess", QOS1, 1), disconnect()]);
         bed.advance(WAIT);
         assert_eq!((refusals_by(&bed, "logger"), bed.next(pump), bed.is_open(pump)), (1, None, false));
         assert!(!bed.has_event(|event| matches!(event, Event::WillSent { .. })));

@@ -71,7 +71,7 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
 }
 
 /// Whether `life` ever lacked the permission to read a message that one of its subscriptions matches.
-fn may_be_denied(model: &Model<'_>, life: &SessionLifetime<'_>) -> bool {
+pub(super) fn may_be_denied(model: &Model<'_>, life: &SessionLifetime<'_>) -> bool {
     let is_denied = |message: &Published<'_>| {
         model.subs_of(life.no).iter().any(|sub| sub.matches(&message.topic))
             && !model.may_always_read(life.client_id, &message.topic)

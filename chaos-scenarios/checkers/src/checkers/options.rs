@@ -1,6 +1,7 @@
 //! Checks that the broker's options have their documented effects (checker 97). The checkers of causes reject
 //! a refusal without its option.
 
+use super::acknowledged_drops::may_be_denied;
 use super::cases::{self, is_judged};
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::model::{Conn, Model, POLICY_DELAY, Published, RecordIndex};
@@ -18,6 +19,7 @@ use sim::scenario::BrokerOption;
 /// - `backlog.when_full` is judged only for acknowledged messages that were sent once, without RETAIN and at
 ///   feature level 4, and for durable sessions without a shared or QoS 0 subscription. If the broker
 ///   reports only a count, the message must not be able to expire.
+/// - `refuse` lets a queue drop if its session may not read one of its topics, because a locked queue refuses nothing.
 /// - `drop_oldest` may drop the newest message if the client may be connected or has a QoS 2 subscription, or
 ///   if the older messages of its publisher and topic are smaller.
 pub(super) const OPTIONS_APPLIED: Checker = Checker {
@@ -130,6 +132,10 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
         let why = if !is_plain {
             return None;
         } else if refuses {
+            let may_be_locked = sessions().any(|(life, ..)| may_be_denied(model, life));
+            if !is_judged!("drops under refuse", may_be_locked => "the queue may be locked") {
+                return None;
+            }
             "its publish had to be refused".to_owned()
         } else if !drops_oldest {
             // A replica reports the drop of a new message when it applies the publish.

@@ -324,6 +324,14 @@ fn is_goodbye_heard(
     conn: &Conn<'_>,
 ) -> bool {
     let Some(((place, _), (closed, at, by))) = conn.left.zip(conn.closed) else { return false };
+    // The DISCONNECT may have crossed the close for a full queue, whose cause `CloseJustified` checks.
+    let arrives_by = history.records[place].at + ground.healthy_delay();
+    if ground
+        .reported_close(conn.id)
+        .is_some_and(|close| matches!(close.code, 0x89 | 0x97) && close.at <= arrives_by)
+    {
+        return false;
+    }
     let processed_at = conn.processed_at(ground, history.records[place].at);
     let until = processed_at.map_or(at, |processed_at| processed_at.max(at)) + ground.healthy_delay();
     let has_arrived = match processed_at {

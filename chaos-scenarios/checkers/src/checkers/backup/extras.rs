@@ -205,13 +205,14 @@ fn reordering(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> Option<
             *previous = message;
             return None;
         }
-        let is_wrong = !may_be_resent_after_refusal(evidence, message, previous.first().place);
+        let is_wrong = !may_be_resent_after_refusal(evidence, message, previous.first().place)
+            && !evidence.source.was_withheld(session.life, *tag, 0..evidence.ended);
         is_wrong.then_some((*tag, "after a later message of the same publisher and topic"))
     })
 }
 
 /// Whether a full queue of the original cluster may have refused `message`, and its publisher resent it after
-/// the record `later`. Such a refusal does not hold back later messages.
+/// the record `later`. A restored cluster does not know of that refusal.
 fn may_be_resent_after_refusal(
     evidence: &Evidence<'_, '_>,
     message: &Published<'_>,

@@ -50,7 +50,8 @@ pub(super) const RESTORE_LOSES_NOTHING: Checker = Checker {
 /// Exemptions:
 /// - The sessions that `RestoreLosesNothing` exempts, except for altered or invented messages.
 /// - The number and order of the copies of a message that matches several subscriptions of a session.
-/// - With `backlog.when_full = "refuse"`, the order of a resent message that a full queue may have refused.
+/// - The order of a resent message that a full queue may have refused.
+/// - The order of a locked message. The messages that count as possibly sent in a backup precede it.
 /// - The messages that a restore can deliver again, which `docs/guide/backup.md` lists.
 ///   A QoS 1 acknowledgement counts as committed after one second, if no fault has begun by then.
 pub(super) const RESTORE_ADDS_NOTHING: Checker = Checker {

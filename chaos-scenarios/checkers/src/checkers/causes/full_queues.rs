@@ -61,12 +61,11 @@ pub(super) fn is_surely_taken(
     let model = cx.model;
     let mut conns = life.conns.iter().map(|it| &model.conns[it]);
     let mut requests = model.subs_of(life.no).iter().filter(|other| other.filter == sub.filter);
-    let has_space = if conns.clone().all(|conn| conn.expiry_s().0 > 0) {
-        requests.all(|it| it.options.qos != Qos::AtMostOnce) && !may_be_full(cx, Some(life.client_id), period)
-    } else {
-        conns.all(|conn| conn.expiry_s().1 == 0) && !cx.is_disrupted(period)
-    };
-    has_space
+    let is_kept = conns.clone().all(|conn| conn.expiry_s().0 > 0)
+        || (conns.all(|conn| conn.expiry_s().1 == 0) && !cx.is_disrupted(period));
+    is_kept
+        && requests.all(|it| it.options.qos != Qos::AtMostOnce)
+        && !may_be_full(cx, Some(life.client_id), period)
         && !sub.is_shared()
         && !model.scenario.has_option(BrokerOption::RefuseWhenFull)
         && model.may_always_read(life.client_id, topic)

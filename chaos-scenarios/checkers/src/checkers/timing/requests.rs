@@ -32,7 +32,7 @@ use sim::history::{Packet, What};
 ///   acknowledgement must follow the queued or retained messages of every shard.
 /// - No response is due after a DISCONNECT, malformed bytes, the client's next connection, or the end of the
 ///   node's process.
-/// - A refusal and a close count as responses. The close for a full queue takes 1 s if the session was resumed.
+/// - A refusal and a close count as responses. The close for a full queue takes 1 s.
 pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
     number: 69,
     name: "ServedInTime",
@@ -57,7 +57,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_millis(1_100);
 /// A gateway retries a publish that bypassed the Raft log through the log, if it is unconfirmed after this
 /// time.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
-/// A resumed MQTT 3.1.1 connection stays open for this long after a full queue has refused its publish.
+/// An MQTT 3.1.1 connection stays open for this long after a full queue has refused its publish.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 /// A subscription may be deferred while its gateway's hub queue holds this many retained messages.
 const HUB_RETAINED_MAX: u32 = 4_096;
@@ -113,7 +113,6 @@ fn lingering(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>, re
     let until = conn.closed.map_or(model.history.records.len() - 1, |(place, ..)| place);
     let mut unanswered = requests::of(model, conn).into_iter().filter(|it| it.answered.is_none());
     let may_linger = !conn.is_v5()
-        && conn.resumed()
         && request.answered.is_none()
         && unanswered.any(|it| may_have_refused(model, it.sent, until));
     if may_linger { availability.budget.timeout(LINGER_TIME) } else { Duration::ZERO }
