@@ -43,6 +43,33 @@ fn a_narrower_filter_shortens_the_retention_and_a_removed_one_keeps_it_in_all_co
 }
 
 #[test]
+fn an_unchecked_queue_is_named_as_a_guess_and_only_if_readings_were_deleted() {
+    let nodes = start(1, "");
+    let delete = |filter: &str| nodes.run(&format!("archive delete {filter} --yes --config 1.toml"));
+    let mut logger = Client::connect(nodes.address(1), v3("logger").durable());
+    logger.subscribe("lab/#");
+    logger.disconnect();
+    let mut sensor = Client::connect(nodes.address(1), v3("sensor"));
+    (0..25).for_each(|_| sensor.publish("lab/freezer", "-80"));
+
+    let mistyped = delete("lab/typo/#");
+    assert!(!mistyped.stderr.contains("logger"), "{mistyped:?}");
+    mistyped.assert_error(1, "no archived reading matches");
+    let seen = "remain in:\n- at least 20 of 25 messages in the queue of \"logger\"";
+    let deleted = delete("lab/freezer").assert_success();
+    assert!(deleted.stdout.contains(seen), "{deleted:?}");
+    let repeated = delete("lab/freezer");
+    assert!(repeated.stderr.contains(seen), "{repeated:?}");
+
+    sensor.publish("lab/oven", "200");
+    let output = delete("lab/oven").assert_success().stdout;
+    assert!(
+        output.contains("may be in:\n- 6 unchecked of 26 messages") && !output.contains("remain"),
+        "{output}"
+    );
+}
+
+#[test]
 fn a_deletion_is_counted_and_names_the_other_places_with_their_commands() {
     let nodes = start(1, "");
     let run = |line: &str| nodes.run(&format!("{line} --config 1.toml"));

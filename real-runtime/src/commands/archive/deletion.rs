@@ -49,7 +49,10 @@ pub(super) fn delete(admin: &AdminOptions, options: &Options) -> Result<(), Fail
     let (deletion, mut api) = (deletion(options)?, admin.connect()?);
     let preview: ReadingsDeleted = api.post(PREVIEW, &deletion)?;
     if preview.deleted.is_zero() {
-        write_stderr(&other_places::describe(&other_places::in_cluster(&mut api, &deletion)));
+        // The filter is probably mistyped, and the command for a guessed place would delete other readings.
+        let mut places = other_places::in_cluster(&mut api, &deletion);
+        places.retain(|place| place.is_seen);
+        write_stderr(&other_places::describe(&places));
         return Err(no_reading(&mut api, &deletion)?);
     }
     let readings = describe_count(preview.deleted);

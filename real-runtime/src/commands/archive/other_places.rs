@@ -24,15 +24,17 @@ pub(super) struct Place {
     description: String,
     /// The command that clears the place. Null if Quorate has none.
     command: Option<String>,
+    /// Whether a matching message was seen there. Otherwise the place is a guess.
+    pub(super) is_seen: bool,
 }
 
 impl Place {
     fn new(description: String, subcommand: &str, argument: &str) -> Self {
-        Place { description, command: Some(command(subcommand, argument)) }
+        Place { description, command: Some(command(subcommand, argument)), is_seen: true }
     }
 
-    fn without_command(description: impl Into<String>) -> Self {
-        Place { description: description.into(), command: None }
+    fn guess(description: impl Into<String>) -> Self {
+        Place { description: description.into(), command: None, is_seen: false }
     }
 }
 
@@ -41,12 +43,18 @@ fn command(subcommand: &str, argument: &str) -> String {
     format!("quorate {subcommand} {separator}{}", shell_word(argument))
 }
 
-/// One line for each place, and one for its command.
+/// One line for each place, and one for its command. Guesses follow under their own heading.
 pub(super) fn describe(places: &[Place]) -> String {
-    let mut text = if places.is_empty() { "" } else { "such readings remain in:\n" }.to_owned();
-    for Place { description, command } in places {
-        text += &format!("- {}\n", plain(description));
-        text.extend(command.iter().map(|command| format!("    {}\n", plain(command))));
+    let mut text = String::new();
+    for (is_seen, heading) in
+        [(true, "such readings remain in:\n"), (false, "none was seen, but some may be in:\n")]
+    {
+        let mut places = places.iter().filter(|place| place.is_seen == is_seen).peekable();
+        text.extend(places.peek().map(|_| heading));
+        for Place { description, command, .. } in places {
+            text += &format!("- {}\n", plain(description));
+            text.extend(command.iter().map(|command| format!("    {}\n", plain(command))));
+        }
     }
     text
 }
@@ -58,8 +66,9 @@ pub(super) fn outside_cluster() -> [Place; 2] {
             description: "earlier backups, until their rotation; this replaces all backups in a directory"
                 .to_owned(),
             command: Some("quorate backup --keep 1 DIRECTORY/".to_owned()),
+            is_seen: false,
         },
-        Place::without_command("any export, recorder's database or bridged broker that has received them"),
+        Place::guess("any export, recorder's database or bridged broker that has received them"),
     ]
 }
 
@@ -69,9 +78,8 @@ pub(super) fn in_cluster(api: &mut Api, deletion: &Deletion) -> Vec<Place> {
     let results = [search.retained(), search.queues(), search.dead_letters()];
     let silent_node = (!search.is_complete).then(|| "a node did not respond".to_owned());
     let cause = results.into_iter().find_map(Result::err).map(|error| error.to_string()).or(silent_node);
-    let unknown =
-        cause.map(|cause| format!("perhaps other retained messages, queues or dead letters ({cause})"));
-    search.places.into_iter().chain(unknown.map(Place::without_command)).collect()
+    let unknown = cause.map(|cause| format!("other retained messages, queues or dead letters ({cause})"));
+    search.places.into_iter().chain(unknown.map(Place::guess)).collect()
 }
 
 struct Search<'s> {
@@ -85,9 +93,9 @@ impl Search<'_> {
     fn retained(&mut self) -> Result<(), Failure> {
         let filter = &self.deletion.filter;
         let list = self.list(&with_query("/retained", &[("filter", filter)]), Some(RETAINED_MAX))?;
-        if let Some(share) = self.share(&list.items, list.total, true) {
+        if let Some((share, is_seen)) = self.share(&list.items, list.total, true) {
             let description = format!("{share} of {} in {filter}", counted(list.total, "retained message"));
-            self.places.push(Place::new(description, "retained delete", filter));
+            self.places.push(Place { is_seen, ..Place::new(description, "retained delete", filter) });
         }
         Ok(())
     }
@@ -100,8 +108,8 @@ impl Search<'_> {
             self.queue(&details);
         }
         if queues.next().is_some() {
-            let description = format!("perhaps other queues; only the {QUEUES_MAX} longest were checked");
-            self.places.push(Place::without_command(description));
+            let description = format!("other queues; only the {QUEUES_MAX} longest were checked");
+            self.places.push(Place::guess(description));
         }
         Ok(())
     }
@@ -110,18 +118,19 @@ impl Search<'_> {
         let mut filters =
             filters.iter().map(|it| &it.filter).chain(session.group.as_ref().map(|_| &session.client));
         let subscribes = filters.any(|it| intersect(without_share(it), &self.deletion.filter).is_some());
-        let Some(share) = self.share(queued, session.messages, subscribes) else { return };
+        let Some((share, is_seen)) = self.share(queued, session.messages, subscribes) else { return };
         let (client, messages) = (&session.client, counted(session.messages, "message"));
         let description = format!("{share} of {messages} in the queue of \"{client}\"");
-        self.places.push(match (&session.group, client.strip_prefix("$bridge/")) {
+        let place = match (&session.group, client.strip_prefix("$bridge/")) {
             (Some(group), _) => {
                 let commands =
                     Vec::from_iter(group.clients.iter().map(|member| command("sessions delete", member)));
-                Place { description, command: Some(commands.join("; ")) }
+                Place { description, command: Some(commands.join("; ")), is_seen }
             }
             (None, Some(bridge)) => Place::new(description, "bridges remove", bridge),
             (None, None) => Place::new(description, "sessions delete", client),
-        });
+        };
+        self.places.push(Place { is_seen, ..place });
     }
 
     fn dead_letters(&mut self) -> Result<(), Failure> {
@@ -150,6 +159,7 @@ impl Search<'_> {
         self.places.push(Place {
             description: format!("{} of a removed bridge or session", counted(unassigned, "dead letter")),
             command: Some("quorate bridges discard NAME; quorate sessions discard CLIENT".to_owned()),
+            is_seen: true,
         });
         Ok(())
     }
@@ -166,13 +176,15 @@ impl Search<'_> {
         Ok(list)
     }
 
-    /// How many of `total` messages are deleted readings, as `3` or `up to 30`, unless there are none. Only the
-    /// `first` messages are known. The others count if they `may_match`, or if one of the first does.
-    fn share(&self, first: &[MessageDetails], total: u64, may_match: bool) -> Option<String> {
-        let found = first.iter().filter(|message| self.is_deleted(message)).count() as u64;
-        match total.saturating_sub(first.len() as u64) {
-            0 => (found > 0).then(|| found.to_string()),
-            unknown => (found > 0 || may_match).then(|| format!("up to {}", found + unknown)),
+    /// How many of `total` messages are deleted readings, as a phrase, and whether any was seen. Only the `first`
+    /// messages are known. If none of those matches, the others yield a guess if they `may_match`.
+    fn share(&self, first: &[MessageDetails], total: u64, may_match: bool) -> Option<(String, bool)> {
+        let found = first.iter().filter(|message| self.is_deleted(message)).count();
+        match (found, total.saturating_sub(first.len() as u64)) {
+            (0, 0) => None,
+            (0, unknown) => may_match.then(|| (format!("{unknown} unchecked"), false)),
+            (_, 0) => Some((found.to_string(), true)),
+            _ => Some((format!("at least {found}"), true)),
         }
     }
 
