@@ -59,6 +59,7 @@ fn rotation_names_the_files_of_another_archive_and_counts_deleted_readings() {
     new.succeed("archive --config 1.toml delete lab/0 --yes");
     let report = back_up(&new);
     assert!(report.contains("Deleted 1 older backup") && report.contains("Deleted 10 readings"), "{report}");
+    assert!(report.contains("has the archive, with 60 readings"), "{report}");
     assert_eq!(foreign.len(), 2);
     for file in foreign {
         assert!(file.path().exists() && report.contains(file.file_name().to_str().unwrap()), "{report}");

@@ -127,7 +127,7 @@ fn a_federation_reports_a_missing_node_and_no_quorums() {
 fn users_and_retained_messages_are_shown_and_the_first_drop_raises_an_alert() {
     let mut nodes = Cluster::builder(1)
         .standalone_if_single()
-        .config(&format!("{MONITORING}limits.queue_messages_max = 1"))
+        .config(&format!("{MONITORING}limits.queue_messages_max = 1\nbacklog.when_full = 'drop_newest'"))
         .build();
     start_all(&mut nodes);
     let mqtt = nodes.address(1);
@@ -147,7 +147,8 @@ fn users_and_retained_messages_are_shown_and_the_first_drop_raises_an_alert() {
     );
     assert_eq!(metric(&nodes, 1, "quorate_retained_messages"), Some(1));
     assert_eq!(api(&nodes, "/api/topics")["retained_total"], json!(1));
-    nodes
-        .process(1)
-        .expect_log("dropped at full queues, 1 in the last minute, most recently for client \"logger\"");
+    nodes.process(1).expect_log(
+        "dropped at full queues, 1 in the last minute, most recently for client \"logger\"; let the \
+         subscriber catch up, delete its session, or free some disk space",
+    );
 }

@@ -155,7 +155,7 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
                 "the queue for node {node} is {percent} % full, and messages beyond its limit will be dropped; check that node and its network"
             ),
             None => format!(
-                "the queue of client {} is {percent} % full, and messages beyond its limit will be dropped; reconnect the client, or delete its session",
+                "the queue of client {} is {percent} % full; beyond its limit, by default, a publish is refused, or the client misses it if another subscriber takes it; reconnect the client, or delete its session",
                 quoted(&queue.client)
             ),
         };
@@ -271,7 +271,8 @@ fn describe_drops(drops: &RecentDrops) -> (Option<&'static str>, String) {
         DropCause::QueueFull => (
             None,
             "at full queues",
-            "let the subscriber catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
+            "let the subscriber catch up, delete its session, or free some disk space; `limits.queue_*` matters only \
+             for a clean session or a fixed queue limit",
         ),
         DropCause::SessionEnded => (
             Some("session_ended"),

@@ -64,7 +64,7 @@ pub(super) fn update(
         }
         return Err(error);
     }
-    notes.extend(describe(path, &store)?);
+    sync_name(path)?;
     Ok(notes)
 }
 
@@ -117,10 +117,15 @@ fn estimate_growth(connection: &mut Connection, own: &Inventory, source: &Invent
     Ok(largest.map_or(0, |status| missing * (status.bytes / status.readings.max(missing).max(1))))
 }
 
-/// Makes the name of the finished copy durable, and returns notes on its content.
-pub(super) fn describe(path: &Path, store: &Store) -> Result<Vec<String>, Failure> {
+/// Makes the name of the finished copy durable.
+pub(super) fn sync_name(path: &Path) -> Result<(), Failure> {
     let synced = File::open(super::parent(path)).and_then(|dir| dir.sync_all());
-    synced.map_err(|error| failure(path, &error.into()))?;
+    synced.map_err(|error| failure(path, &error.into()))
+}
+
+/// Returns notes on the content of the copy at `path`.
+pub(super) fn describe(path: &Path) -> Result<Vec<String>, Failure> {
+    let store = Store::open(path, Durability::Backup).map_err(|error| failure(path, &error))?;
     let summary = store.summary(clock::wall().as_millis() as i64);
     let mut notes =
         vec![format!("{} has the archive, with {}.", path.display(), counted(summary.readings, "reading"))];

@@ -1,6 +1,6 @@
 //! Copies the archive's files of stopped nodes to the directory of a backup.
 
-use super::archive_copy::{describe, failure, open};
+use super::archive_copy::{failure, open, sync_name};
 use quorate_common::admin_types::archive::ArchivePolicy;
 use quorate_common::config::{ArchiveSection, Source};
 use quorate_common::error::Failure;
@@ -37,7 +37,8 @@ pub(super) fn copy(
     for source in sources {
         notes.extend(add(&source, path, policy)?);
     }
-    notes.extend(describe(path, &open(path, policy, &mut Vec::new())?)?);
+    open(path, policy, &mut notes)?;
+    sync_name(path)?;
     Ok(notes)
 }
 

@@ -125,13 +125,17 @@ fn check(options: &Options, path: &Path) -> Result<(), Failure> {
 /// Writes a backup to `path`, updates the copy of the archive, and deletes the backups beyond `--keep`.
 fn save(options: &Options, path: &Path) -> Result<(), Failure> {
     let summary = take(options, path)?;
-    let copied = copy_archive(options, path, &summary);
-    let mut notes = copied.clone().unwrap_or_default();
+    let mut notes = Vec::new();
+    let copied = copy_archive(options, path, &summary, &mut notes);
+    let mut rotation_notes = Vec::new();
     if let Some(keep) = options.keep {
         // Older backups are deleted only once the new backup is durable and readable.
         verify(path)?;
-        notes.extend(rotation::rotate(path, &summary.settings, keep, !options.no_archive)?);
+        rotation_notes = rotation::rotate(path, &summary.settings, keep, !options.no_archive)?;
     }
+    // The rotation deletes readings from the copy, so count them afterwards.
+    let copied = copied.and_then(|copy| copy.map_or(Ok(Vec::new()), |copy| archive_copy::describe(&copy)));
+    notes.extend(copied.iter().flatten().cloned().chain(rotation_notes));
     let lacks_files = !options.data.is_empty() && options.connection.config.is_none();
     let note = "Without --config, the backup lacks the node's password file and [[acl]] rules.";
     notes.extend(lacks_files.then(|| note.to_owned()));
@@ -147,21 +151,29 @@ fn save(options: &Options, path: &Path) -> Result<(), Failure> {
     copied.map(drop).map_err(partial)
 }
 
-/// Updates the copy of the archive beside the new backup at `path`. Returns notes.
-fn copy_archive(options: &Options, path: &Path, summary: &Summary) -> Result<Vec<String>, Failure> {
+/// Updates the copy of the archive beside the new backup at `path`. Returns the path of the copy, if there is one.
+fn copy_archive(
+    options: &Options,
+    path: &Path,
+    summary: &Summary,
+    notes: &mut Vec<String>,
+) -> Result<Option<PathBuf>, Failure> {
     let Some(policy) = archive::policy_in(&summary.settings) else {
-        return Ok(Vec::from_iter(options.archive.then(|| "The cluster has no archive.".to_owned())));
+        notes.extend(options.archive.then(|| "The cluster has no archive.".to_owned()));
+        return Ok(None);
     };
     // The archive can have begun since `check_pipe`.
     if options.no_archive || is_standard_stream(path) {
-        return Ok(vec!["The backup lacks the readings of the archive.".to_owned()]);
+        notes.push("The backup lacks the readings of the archive.".to_owned());
+        return Ok(None);
     }
     let copy = archive_copy::path_beside(path, &policy);
-    if options.data.is_empty() {
-        archive_copy::update(&mut connect(options)?.0, &copy, &policy)
+    notes.extend(if options.data.is_empty() {
+        archive_copy::update(&mut connect(options)?.0, &copy, &policy)?
     } else {
-        archive_salvage::copy(&options.data, options.connection.config.as_deref(), &copy, &policy)
-    }
+        archive_salvage::copy(&options.data, options.connection.config.as_deref(), &copy, &policy)?
+    });
+    Ok(Some(copy))
 }
 
 /// Refuses a backup to a pipe that would omit an archive without the user's consent.
