@@ -12,6 +12,7 @@ pub mod backup_directory;
 pub mod chart;
 pub mod config;
 pub mod duration;
+pub mod ending_groups;
 pub mod error;
 pub mod escape;
 pub mod filter_sets;

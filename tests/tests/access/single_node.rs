@@ -32,7 +32,9 @@ fn new_password_and_removal_end_connections_and_survive_a_restart() {
     dir.run("users remove bob --config 1.toml").assert_error(2, "--yes");
     assert_eq!(dir.json("users remove bob --yes --config 1.toml")["deleted_sessions"], 1);
     bob.await_close();
-    dir.run("users remove bob --yes --config 1.toml").assert_error(1, "no user");
+    let repeated = dir.run("users remove bob --yes --config 1.toml");
+    assert!(!repeated.stderr.contains("deleting"), "{repeated:?}");
+    repeated.assert_error(1, "no user");
     assert_eq!(
         login(address, "b", "alice", "new"),
         ACCEPTED,
@@ -179,4 +181,34 @@ fn last_rule_locks_a_backlog_and_removal_of_its_user_counts_it() {
     dir.run("users remove alice --config 1.toml").assert_error(2, "3 sessions with 2 queued messages");
     let removed = dir.succeed("users remove alice --yes --config 1.toml");
     assert!(removed.contains("with 2 queued messages"), "{removed}");
+}
+
+#[test]
+fn deleting_the_sessions_of_a_user_counts_the_groups_that_end_with_them() {
+    let dir = Workdir::new();
+    for user in ["alice", "bob"] {
+        dir.succeed_with_input(&format!("passwd --stdin passwords-1 {user}"), "one");
+    }
+    configure(&dir, 1, "");
+    let (_node, address) = dir.serve_node(1);
+    let join = |client: &str, user, groups: &[&str]| {
+        let mut member = resume(address, client, (user, "one"));
+        for group in groups {
+            member.subscribe(&format!("$share/{group}/lab/#"));
+        }
+        member.disconnect();
+    };
+    for (command, mixed) in [("sessions delete --user alice", "mixed-1"), ("users remove alice", "mixed-2")] {
+        // The list names only 20 members of a group, so it omits this one, which keeps the group alive.
+        join(&format!("z-{mixed}"), "bob", &[mixed]);
+        join("single", "alice", &["small"]);
+        (0..21).for_each(|number| join(&format!("worker-{number}"), "alice", &["large", mixed]));
+        eventually(|| dir.json("sessions delete --user alice --dry-run --config 1.toml")["total"] == 22);
+        let mut sensor = Client::connect(address, v3("sensor").login(("bob", "one")));
+        ["1", "2", "3"].into_iter().for_each(|reading| sensor.publish("lab/freezer", reading));
+
+        let deleted = dir.run(&format!("{command} --yes --config 1.toml")).assert_success();
+        assert!(deleted.stderr.contains("sessions with 6 queued messages"), "{deleted:?}");
+        assert!(deleted.stdout.contains("22 sessions with 6 queued messages"), "{deleted:?}");
+    }
 }

@@ -92,6 +92,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/users/import", "Add many users, or none", handlers::access::users::import)
             .with_body_limit(|_| handlers::access::users::IMPORT_BYTES_MAX),
         Route::new(Method::PUT, "/user/password", "Change a password, and end the user's connections", handlers::access::users::set_password),
+        Route::new(Method::GET, "/user", "Count the sessions and messages that a user's removal would delete", handlers::access::users::count_sessions),
         Route::new(Method::DELETE, "/user", "Remove a user, and delete the user's sessions", handlers::access::users::remove),
         Route::new(Method::DELETE, "/user/override", "Remove a user's override, so that the password files apply", handlers::access::users::unset),
         Route::new(Method::GET, "/acl", "List the access rules", handlers::access::acl::list),

@@ -24,11 +24,22 @@ pub struct SettingsChanged {
     /// The number of sessions that were deleted with a user.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_sessions: Option<u64>,
-    /// The number of messages that were queued for the deleted sessions. Absent if it is unknown.
+    /// The number of messages that were queued for the deleted sessions, or for groups without another member.
+    /// Absent if it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_messages: Option<u64>,
     /// Consequences that the administrator may not expect.
     pub warnings: Vec<String>,
+}
+
+/// The sessions and messages that a removal of a user would delete.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct UserSessions {
+    /// The number of the user's sessions. Null if a node did not respond.
+    pub sessions: Option<u64>,
+    /// The number of messages that are queued for them, or for groups without another member. Null if a node did
+    /// not respond.
+    pub messages: Option<u64>,
 }
 
 /// A user with a password.

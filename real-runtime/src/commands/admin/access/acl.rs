@@ -1,6 +1,6 @@
 //! `quorate acl`: manages and tests the access rules of all nodes.
 
-use super::shared::{count_sessions, name_of, notes, print_change};
+use super::shared::{count_queued, name_of, notes, print_change};
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
 use crate::commands::admin::render::{fields, print_result, table};
@@ -128,7 +128,7 @@ fn remove(api: &mut Api, admin: &AdminOptions, id: u64, confirmation: Confirmati
     let description = rule.map(|rule| format!(" ({})", describe(rule))).unwrap_or_default();
     let mut action = format!("remove rule {id}{description}");
     if rule.is_some() && rules.len() == 1 {
-        let (_, messages) = count_sessions(api, None)?;
+        let messages = count_queued(api)?;
         action +=
             &format!(", the last one, which denies all access and locks {messages} until you add a rule");
         if confirmation.yes {

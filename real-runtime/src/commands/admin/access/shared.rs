@@ -42,11 +42,10 @@ pub(in crate::commands) fn notes(warnings: &[impl AsRef<str>]) -> String {
     lines.join("\n")
 }
 
-/// The number of sessions of `user` or of all users, and a phrase for the number of their queued messages.
-pub(super) fn count_sessions(api: &mut Api, user: Option<&str>) -> Result<(u64, String), Failure> {
-    let (user, sort) = (user.map(str::to_owned), Some(SessionSort::Client));
-    let query = SessionsQuery { user, sort, ..SessionsQuery::default() };
+/// A phrase for the number of messages in all queues.
+pub(super) fn count_queued(api: &mut Api) -> Result<String, Failure> {
+    let query = SessionsQuery { sort: Some(SessionSort::Client), ..SessionsQuery::default() };
     let sessions = api.list::<SessionSummary>(&with_query("/sessions", &query), None)?;
     let messages = sessions.items.iter().map(|session| session.messages).sum();
-    Ok((sessions.total, queued_messages(sessions.is_complete.then_some(messages))))
+    Ok(queued_messages(sessions.is_complete.then_some(messages)))
 }

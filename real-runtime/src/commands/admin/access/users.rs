@@ -1,6 +1,6 @@
 //! `quorate users`: manages the users of all nodes.
 
-use super::shared::{confirm_password_checks, count_sessions, name_of, notes, print_change};
+use super::shared::{confirm_password_checks, name_of, notes, print_change};
 use super::user_import;
 use crate::commands::admin::api::{AdminOptions, Api, with_query};
 use crate::commands::admin::confirm::Confirmation;
@@ -8,7 +8,8 @@ use crate::commands::admin::listing::{ago, counted, list_table, queued_messages}
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::passwd::read_password;
 use clap::{Args, Subcommand};
-use quorate_common::admin_types::v1::access::{SettingsChanged, User, UserPage, UserPassword};
+use hyper::{Method, StatusCode};
+use quorate_common::admin_types::v1::access::{SettingsChanged, User, UserPage, UserPassword, UserSessions};
 use quorate_common::error::Failure;
 use quorate_node::auth::new_password;
 use serde_json::json;
@@ -112,15 +113,20 @@ fn remove(
     name: &str,
     confirmation: Confirmation,
 ) -> Result<(), Failure> {
-    let losses = match count_sessions(api, Some(name))? {
-        (0, _) => "who has no session".to_owned(),
-        (sessions, messages) => format!(
-            "{} with {messages}, and any shared subscription that has no other member",
-            counted(sessions, "session")
-        ),
+    let path = with_query("/user", &[("name", name)]);
+    let response = api.send(Method::GET, &path, None)?;
+    // A node of an earlier release cannot count.
+    let is_unknown = response.status == StatusCode::METHOD_NOT_ALLOWED;
+    let counts = if is_unknown { UserSessions::default() } else { api.decode(response)? };
+    let losses = match counts.sessions {
+        Some(0) => "who has no session".to_owned(),
+        Some(sessions) => {
+            format!("{} with {}", counted(sessions, "session"), queued_messages(counts.messages))
+        }
+        None => format!("and the user's sessions with {}", queued_messages(None)),
     };
     confirmation.ask_to_delete(&format!("the user {name:?}, {losses}"))?;
-    let changed: SettingsChanged = api.delete(&with_query("/user", &[("name", name)]))?;
+    let changed: SettingsChanged = api.delete(&path)?;
     let deleted = changed.deleted_sessions.filter(|sessions| *sessions > 0).map(|sessions| {
         format!(", and {} with {}", counted(sessions, "session"), queued_messages(changed.deleted_messages))
     });

@@ -11,9 +11,11 @@ use crate::commands::admin::listing::{counted, queued_messages};
 use crate::commands::admin::render::print_result;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::sessions::{SessionDeleted, SessionSort, SessionSummary, SessionsQuery};
 use quorate_common::duration;
+use quorate_common::ending_groups::{self, EndingGroups};
 use quorate_common::error::Failure;
 use quorate_common::output::write_stderr;
 use quorate_node::util::clock;
@@ -88,7 +90,8 @@ impl Selection {
 #[derive(Serialize)]
 struct Report {
     deleted: u64,
-    /// The number of their queued messages, unless a node did not respond.
+    /// The number of messages that were queued for them, or for groups without another member. Null if a node did
+    /// not respond.
     messages: Option<u64>,
     /// The number of selected sessions that have reconnected or ended before their turn.
     skipped: u64,
@@ -117,22 +120,25 @@ pub(super) fn delete(
 ) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let found = find(&mut api, selection)?;
-    let mut confirmed = BTreeSet::new();
-    confirmed.extend(found.items.iter().map(|session| session.client.as_str()));
+    let confirmed = clients_of(&found.items);
     let (total, mut deleted) = (confirmed.len() as u64, Vec::new());
     if total == 0 {
         return Err(nothing_matches("offline session meets these conditions"));
     }
+    let messages = find_groups(&mut api, &confirmed)?.map(|groups| count_dropped(&found.items, &groups));
     confirmation.ask_to_delete(&format!(
-        "{} with {}, and any shared subscription that has no other member",
+        "{} with {}",
         counted(total, "offline session"),
-        queued_messages(Some(found.items.iter().map(|session| session.messages).sum()))
+        queued_messages(messages)
     ))?;
+    // The queues may have grown during the question. The responses to the deletions cannot replace this count,
+    // because none of them includes a group whose last members are deleted concurrently.
+    let groups = find_groups(&mut api, &confirmed)?;
     delete_pages(&mut api, selection, confirmed, &mut deleted).map_err(|error| {
         let count = deleted.len();
         Failure::run(format!("{error}. Deleted {count} of {total} sessions; repeat the command for the rest"))
     })?;
-    let (messages, deleted) = (deleted.iter().map(|it| it.messages).sum(), deleted.len() as u64);
+    let (messages, deleted) = (groups.map(|groups| count_dropped(&deleted, &groups)), deleted.len() as u64);
     print_result(admin.format, &Report { deleted, messages, skipped: total - deleted }, |report| {
         let deleted =
             format!("deleted {} with {}", counted(report.deleted, "session"), queued_messages(messages));
@@ -143,12 +149,41 @@ pub(super) fn delete(
     })
 }
 
-/// Deletes the `confirmed` sessions that are still selected, and appends the results to `deleted`.
+fn clients_of(sessions: &[SessionSummary]) -> BTreeSet<&str> {
+    let mut clients = BTreeSet::new();
+    clients.extend(sessions.iter().map(|session| session.client.as_str()));
+    clients
+}
+
+/// The number of messages that a deletion of `sessions` drops.
+fn count_dropped(sessions: &[SessionSummary], groups: &EndingGroups) -> u64 {
+    sessions.iter().map(|session| session.messages).sum::<u64>() + groups.messages(&clients_of(sessions))
+}
+
+/// The groups that may end with the sessions of `clients`. `None` if a node did not respond.
+fn find_groups(api: &mut Api, clients: &BTreeSet<&str>) -> Result<Option<EndingGroups>, Failure> {
+    let path = with_query("/sessions", &[("search", ending_groups::SEARCH), ("sort", "client")]);
+    let list = api.list(&path, None)?;
+    let mut groups = EndingGroups::new(&list.items, clients);
+    for client in clients {
+        if !groups.has_unknown_members() {
+            break;
+        }
+        let response = api.send(Method::GET, &with_query("/session", &[("id", client)]), None)?;
+        // The session may have expired since it was listed.
+        if response.status != StatusCode::NOT_FOUND {
+            groups.add(&api.decode(response)?);
+        }
+    }
+    Ok(list.is_complete.then_some(groups))
+}
+
+/// Deletes the `confirmed` sessions that are still selected, and appends them to `deleted`.
 fn delete_pages(
     api: &mut Api,
     selection: &Selection,
     mut confirmed: BTreeSet<&str>,
-    deleted: &mut Vec<SessionDeleted>,
+    deleted: &mut Vec<SessionSummary>,
 ) -> Result<(), Failure> {
     let mut connections = (0..CONNECTIONS).map(|_| api.try_clone()).collect::<Result<Vec<_>, _>>()?;
     let mut query = SessionsQuery { limit: Some(PAGE_SESSIONS), ..selection.query() };
@@ -182,13 +217,13 @@ fn delete_pages(
 fn delete_each(
     api: &mut Api,
     sessions: &[SessionSummary],
-    deleted: &mut Vec<SessionDeleted>,
+    deleted: &mut Vec<SessionSummary>,
 ) -> Result<(), Failure> {
     for session in sessions {
         // The session may have expired since its page was read.
-        deleted.extend(
-            api.delete_if_found::<SessionDeleted>(&with_query("/session", &[("id", &session.client)]))?,
-        );
+        let result =
+            api.delete_if_found::<SessionDeleted>(&with_query("/session", &[("id", &session.client)]))?;
+        deleted.extend(result.map(|_| session.clone()));
     }
     Ok(())
 }

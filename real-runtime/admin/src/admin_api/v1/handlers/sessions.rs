@@ -5,11 +5,13 @@ use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::internal::admin::Command;
 use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::admin_types::v1::access::UserSessions;
 use quorate_common::admin_types::v1::clients::IdQuery;
 use quorate_common::admin_types::v1::sessions::{
     SessionDeleted, SessionDetails, SessionSort, SessionSummary, SessionsQuery, SkipRequest, Skipped,
 };
 use quorate_common::admin_types::v1::{List, Role};
+use quorate_common::ending_groups::{self, EndingGroups};
 use quorate_node::node::Node;
 use quorate_node::queries::page::Pager;
 use quorate_node::queries::payload::Reveal;
@@ -37,17 +39,43 @@ pub(in crate::admin_api::v1) async fn list(
     read_page(&call, query).await.map(Json)
 }
 
-/// The number of messages in the queues of `user`, or in all queues. `None` if a node does not respond.
-pub(super) async fn count_queued(call: &Call, user: Option<&str>) -> Option<u64> {
-    let (mut count, mut cursor) = (0, None);
+/// The number of messages in all queues. `None` if a node does not respond.
+pub(super) async fn count_queued(call: &Call) -> Option<u64> {
+    Some(read_all(call, None, None).await?.iter().map(|session| session.messages).sum())
+}
+
+/// Counts the sessions of `user`, and the messages that their deletion drops.
+pub(super) async fn count_of_user(call: &Call, user: &str) -> UserSessions {
+    let Some(sessions) = read_all(call, None, Some(user)).await else { return UserSessions::default() };
+    UserSessions { sessions: Some(sessions.len() as u64), messages: count_dropped(call, &sessions).await }
+}
+
+async fn count_dropped(call: &Call, sessions: &[SessionSummary]) -> Option<u64> {
+    let clients: BTreeSet<&str> = sessions.iter().map(|session| session.client.as_str()).collect_btree();
+    let mut groups = EndingGroups::new(&read_all(call, Some(ending_groups::SEARCH), None).await?, &clients);
+    for client in &clients {
+        if !groups.has_unknown_members() {
+            break;
+        }
+        groups.add(
+            &details(call, (*client).to_owned(), Reveal::Nothing).await.ok().filter(|it| it.is_complete)?,
+        );
+    }
+    Some(sessions.iter().map(|session| session.messages).sum::<u64>() + groups.messages(&clients))
+}
+
+/// Reads all pages of the session list. `None` if a node does not respond.
+async fn read_all(call: &Call, search: Option<&str>, user: Option<&str>) -> Option<Vec<SessionSummary>> {
+    let (mut items, mut cursor) = (Vec::new(), None);
     loop {
-        let (user, limit) = (user.map(str::to_owned), Some(COUNTED_SESSIONS));
-        let query = SessionsQuery { search: None, user, sort: Some(SessionSort::Client), limit, cursor };
+        let [search, user] = [search, user].map(|text| text.map(str::to_owned));
+        let (sort, limit) = (Some(SessionSort::Client), Some(COUNTED_SESSIONS));
+        let query = SessionsQuery { search, user, sort, limit, cursor };
         let page = read_page(call, query).await.ok().filter(|page| page.is_complete)?;
-        count += page.items.iter().map(|session| session.messages).sum::<u64>();
+        items.extend(page.items);
         cursor = page.next_cursor;
         if cursor.is_none() {
-            return Some(count);
+            return Some(items);
         }
     }
 }

@@ -8,7 +8,7 @@ import { Listing } from "../listing.js";
 import { adminButton } from "../login.js";
 import { plural } from "../numbers.js";
 import { actionColumn, age, optional } from "../tables.js";
-import { queuedMessages } from "./queued.js";
+import { messagesOfUser } from "./queued.js";
 
 export function usersPanel(panel) {
   const listing = new Listing(panel, {
@@ -95,7 +95,7 @@ const changePassword = ({ name }) =>
 const removeUser = async ({ name }) =>
   openForm({
     title: "Remove the user?",
-    text: ["This ends all connections of ", untrusted(name), `, and deletes the user's sessions with ${await queuedMessages(name)}.`],
+    text: ["This ends all connections of ", untrusted(name), `, and deletes the user's sessions with ${await messagesOfUser(name)}.`],
     submit: "Remove user",
     isDestructive: true,
     run: async () => {

@@ -86,7 +86,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQ
     });
     let mut changed = changed.await?;
     if is_last.get() {
-        let count = count_queued(&call, None).await.map(|count| format!(" ({count})")).unwrap_or_default();
+        let count = count_queued(&call).await.map(|count| format!(" ({count})")).unwrap_or_default();
         changed.warnings.push(format!(
             "no rule is left, so all access is denied and the queued messages{count} are locked until you add one"
         ));

@@ -8,12 +8,12 @@ use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::handlers::devices::with_view;
-use crate::admin_api::v1::handlers::sessions::count_queued;
+use crate::admin_api::v1::handlers::sessions::count_of_user;
 use broker_core::internal::admin::{SETTINGS_BYTES_MAX, Settings};
 use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::{
     HashedUser, IMPORTED_USERS_MAX, SettingSource, SettingsChanged, User, UserImport, UserPage, UserPassword,
-    UserQuery, UsersQuery,
+    UserQuery, UserSessions, UsersQuery,
 };
 use quorate_common::config::{Config, explain_names};
 use quorate_node::access::users::{self, User as Stored};
@@ -149,17 +149,35 @@ pub(in crate::admin_api::v1) async fn set_password(
     changed.await.map(Json)
 }
 
-pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
-    check_user(&call, &name)?;
+pub(in crate::admin_api::v1) async fn count_sessions(
+    call: Call,
+    UserQuery { name }: UserQuery,
+    (): (),
+) -> Result<Json<UserSessions>, ApiError> {
+    check_user_name(&name)?;
+    if !exists_on_a_member(&call, &name).await {
+        return Err(no_such_user(&name));
+    }
+    Ok(Json(count_of_user(&call, &name).await))
+}
+
+async fn exists_on_a_member(call: &Call, name: &str) -> bool {
     let is_local = {
         let node = call.node().borrow();
-        users::exists(node.file_access(), &node.settings(), &name)
+        users::exists(node.file_access(), &node.settings(), name)
     };
     // The user may exist only in another member's password file.
-    let is_known = is_local || {
-        let responses = call.cluster().call_all(&FindUsers([name.clone()].into())).await;
-        responses.values().flatten().any(|found| found.with_password.contains(&name))
-    };
+    is_local || {
+        let responses = call.cluster().call_all(&FindUsers([name.to_owned()].into())).await;
+        responses.values().flatten().any(|found| found.with_password.contains(name))
+    }
+}
+
+pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
+    check_user(&call, &name)?;
+    let is_known = exists_on_a_member(&call, &name).await;
+    // Count first, because the commit already ends the user's clean sessions, and groups with them.
+    let messages = count_of_user(&call, &name).await.messages;
     let mut changed = commit(&call, |_, settings, _| match users::get(settings, &name) {
         Some(Stored::Hash(_)) => Ok(users::remove(settings, &name)),
         None if is_known => Ok(users::remove(settings, &name)),
@@ -171,7 +189,6 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
                        `quorate revocations add` or `quorate bans add --user`";
         changed.warnings.push(warning.to_owned());
     }
-    let messages = count_queued(&call, Some(&name)).await;
     match session_cleanup::purge(call.node(), &name).await {
         Ok(sessions) => {
             changed.deleted_sessions = Some(sessions);
