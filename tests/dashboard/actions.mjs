@@ -451,6 +451,8 @@ const TESTS = {
     const client = await cluster.accepted("reloaded");
     // The replicated rule that allows everything would precede the rule of the file.
     await page.click("Rules");
+    await page.click("Remove", "forbidden");
+    await page.submit("Remove rule");
     await page.click("Remove", "#");
     await page.shows("It is the last rule");
     await page.submit("Remove rule");

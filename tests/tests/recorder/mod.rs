@@ -193,7 +193,8 @@ fn changed_and_overlapping_filters_store_no_retained_copy() {
 #[test]
 fn a_full_queue_is_recorded_as_a_gap() {
     let dir = Workdir::new();
-    let (_node, address) = dir.serve(&format!("{CONFIG}[limits]\nqueue_messages_max = 2\n"));
+    let (_node, address) = dir
+        .serve(&format!("{CONFIG}[limits]\nqueue_messages_max = 2\n[backlog]\nwhen_full = 'drop_newest'\n"));
     dir.succeed("recorder lab/# r.db --config q.toml --setup-only");
     let mut sensor = Client::connect(address, v3("sensor"));
     ["1", "2", "3", "4", "5"].into_iter().for_each(|payload| sensor.publish("lab/a", payload));

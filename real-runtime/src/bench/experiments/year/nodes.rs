@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The only user. The prepared access rules give it the topics below its name.
-pub(super) const USER: &str = "lab";
+pub(super) const USER: &str = "year";
 const BACKUPS_KEPT: usize = 7;
 /// A position in the first chunk of a snapshot, and in the first record of a log segment.
 const ROT_OFFSETS: [(&str, u64); 2] = [("snapshot-", 72), ("wal-", 516)];
@@ -108,13 +108,15 @@ impl Nodes {
     }
 }
 
-/// Limits that a leak reaches within the run. The host's other files must not raise `disk_nearly_full`.
+/// Limits that a leak reaches within the run. The host's other files must not raise `disk_nearly_full`. The
+/// visitors do not resend, so their subscriber's full queue must not refuse them.
 fn limits(Settings { queue_messages_max, .. }: &Settings) -> String {
     format!(
         "\n[protection]\nmemory_max_mib = 128\n\
          [storage]\nsegment_bytes = 262144\nsnapshot_log_bytes = 1048576\n\
          [limits]\nqueue_messages_max = {queue_messages_max}\n\
          sessions_max = 1000\nretained_messages_max = 1000\n\
+         [backlog]\nwhen_full = \"drop_newest\"\n\
          [alerts]\ndisk_free_percent_min = 1\n"
     )
 }
