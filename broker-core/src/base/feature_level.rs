@@ -170,6 +170,8 @@ impl FeatureLevel {
     #[doc(hidden)]
     pub const LOSSLESS_QUEUES: FeatureLevel = FeatureLevel::SEVENTH;
 
+    /// The lowest feature level at which a node serves clients, and which its peers must support.
+    pub const OLDEST_SERVED: FeatureLevel = FeatureLevel::SIXTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::SEVENTH;
 
