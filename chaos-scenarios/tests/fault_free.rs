@@ -1,7 +1,8 @@
 //! Checks fault-free runs: every architecture against a reference model of MQTT and for superlinear cost, and
 //! a cluster against a single node.
 
-use broker_core::FeatureLevel;
+use broker_core::Setup;
+use broker_core::limits::Limits;
 use chaos_scenarios::check::architectures;
 use chaos_scenarios::check::fault_free::{Check, compare_twins, compare_with_single_node};
 use quorate_testbed::length::short_or_full;
@@ -68,13 +69,15 @@ fn cluster_delivers_whatever_a_single_node_delivers() {
 }
 
 #[test]
-fn comparison_finds_the_queue_limit_that_clean_sessions_share_at_level_3() {
-    let level_3 = |setup, recovered, now| Production.open_as(FeatureLevel::new(3), setup, recovered, now);
+fn comparison_finds_messages_that_only_the_cluster_drops() {
+    let short_queues = |setup: Setup, recovered, now| {
+        let limits = Limits { queue_messages_max: 1, inflight_max: 1, ..setup.limits };
+        Production.open(Setup { limits, ..setup }, recovered, now)
+    };
     let architecture = architectures::find("single-log").expect("the check exists").kind;
-    let lines = compare_with_single_node(architecture, 0, &level_3).expect("the process is running").lines;
-    for receiver in ["'device", "'dashboard"] {
-        assert!(lines.iter().any(|line| line.starts_with(receiver) && line.contains("lacks")), "{lines:#?}");
-    }
+    let lines =
+        compare_with_single_node(architecture, 0, &short_queues).expect("the process is running").lines;
+    assert!(lines.iter().any(|line| line.contains("lacks")), "{lines:#?}");
 }
 
 #[test]
@@ -91,10 +94,13 @@ fn twin_runs_have_the_same_outcomes() {
 }
 
 #[test]
-fn twins_find_the_differences_of_feature_level_1() {
-    let level_1 = |setup, recovered, now| Production.open_as(FeatureLevel::FIRST, setup, recovered, now);
+fn twins_find_a_limit_that_only_the_cluster_has() {
+    let one_subscription = |setup: Setup, recovered, now| {
+        let limits = Limits { subscriptions_max: 1, ..setup.limits };
+        Production.open(Setup { limits, ..setup }, recovered, now)
+    };
     let architecture = architectures::find("ownership").expect("the check exists").kind;
-    let mut reports =
-        (0..20).map(|seed| compare_twins(architecture, seed, &level_1).expect("shards are replicated"));
+    let mut reports = (0..20)
+        .map(|seed| compare_twins(architecture, seed, &one_subscription).expect("shards are replicated"));
     assert!(reports.any(|report| report.violation.is_some_and(|text| text.contains("with a single node"))));
 }

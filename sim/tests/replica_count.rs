@@ -1,4 +1,4 @@
-//! The operator changes the replica count while nodes fail, restart or are upgraded.
+//! The operator changes the replica count while nodes fail or restart.
 
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -115,19 +115,4 @@ fn a_node_that_joins_after_a_change_may_have_the_founding_count_in_its_configura
     assert_eq!(growth(&outcome), [2; SHARDS as usize + 1]);
     let mut events = outcome.history.events();
     assert!(events.any(|(_, node, event)| node == NodeId(4) && matches!(event, Event::ReplicaBegun { .. })));
-}
-
-#[test]
-fn the_count_changes_only_after_every_member_is_upgraded() {
-    let mut scenario = cluster(0, 5, 3);
-    scenario.fault(8_000, 8_200, FaultKind::Upgrade { node: NodeId(5), orderly: true });
-    at(&mut scenario, 3_000, FaultKind::SetReplicas { replicas: 5 });
-    at(&mut scenario, 12_000, FaultKind::SetReplicas { replicas: 4 });
-    let outcome = assert_serves(scenario, 18_000);
-    let early = outcome.history.events().find(|(at, _, event)| {
-        *at < Instant::from_millis(12_000)
-            && matches!(event, Event::ReplicaBegun { .. } | Event::PeerFrameRefused { .. })
-    });
-    assert!(early.is_none(), "{early:?}");
-    assert_eq!(growth(&outcome), [1; SHARDS as usize + 1]);
 }

@@ -109,13 +109,23 @@ fn members_are_upgraded_one_by_one() {
     let opener = RecordingOpener::default();
     let outcome = run(&scenario, &opener, RunOptions::default());
     assert_eq!(outcome.crash, None);
-    let (new, old) = (FeatureLevel::NEWEST, FeatureLevel::FIRST);
+    let (new, old) = (FeatureLevel::NEWEST, FeatureLevel::OLDEST_SERVED);
     assert_eq!(opener.0.into_inner(), [new, old, old, new, new]);
 }
 
 #[test]
-fn a_cluster_of_level_2_stays_there_until_its_last_member_is_upgraded() {
-    let (mut scenario, level) = (Scenario::cluster("upgrade", 1, 3, 2, 3), FeatureLevel::OWNED_SESSIONS);
+fn a_level_that_is_no_longer_supported_runs_as_the_oldest_served_level() {
+    let mut scenario = Scenario::single_node("upgrade", 1);
+    let upgrade = FaultKind::UpgradeFrom { node: NODE, orderly: true, level: FeatureLevel::new(2) };
+    scenario.fault(2_000, 2_500, upgrade);
+    let opener = RecordingOpener::default();
+    assert_eq!(run(&scenario, &opener, RunOptions::default()).crash, None);
+    assert_eq!(opener.0.into_inner(), [FeatureLevel::OLDEST_SERVED, FeatureLevel::NEWEST]);
+}
+
+#[test]
+fn a_cluster_stays_at_the_old_level_until_its_last_member_is_upgraded() {
+    let (mut scenario, level) = (Scenario::cluster("upgrade", 1, 3, 2, 3), FeatureLevel::OLDEST_SERVED);
     scenario.phases.safety_ms = 9_000;
     for (node, at_ms) in [(1, 5_000), (2, 6_000), (3, 7_000)] {
         let upgrade = FaultKind::UpgradeFrom { node: NodeId(node), orderly: node == 2, level };
@@ -170,9 +180,8 @@ fn a_linked_node_with_an_older_binary_is_refused_when_the_level_rises() {
         }
     }
     refusing.sort_unstable();
-    undecodable.sort_unstable();
     assert_eq!(refusing, [1, 2, 3]);
-    assert_eq!(undecodable, refusing, "a binary of level 1 cannot decode the refusal, and gets nothing else");
+    assert_eq!(undecodable, [0; 0], "the older binary decodes every frame that it gets");
 }
 
 #[test]
@@ -182,13 +191,13 @@ fn the_level_waits_for_a_node_that_joins_just_before_it_rises() {
     for step in 0..60 {
         let early = Duration::from_micros(250 * step);
         let outcome = joined_at(Some(Instant::from_nanos(rises_at.as_nanos() - early.as_nanos() as u64)));
-        let mut members_at_first_level: BTreeMap<NodeId, &[NodeId]> = BTreeMap::new();
+        let mut members_before_rise: BTreeMap<NodeId, &[NodeId]> = BTreeMap::new();
         for record in &outcome.history.records {
             let What::Cluster { node, level, members } = &record.what else { continue };
-            if *level == FeatureLevel::FIRST {
-                members_at_first_level.insert(*node, members);
+            if *level < FeatureLevel::NEWEST {
+                members_before_rise.insert(*node, members);
             } else if record.at < Instant::from_millis(8_100) {
-                let known = members_at_first_level.get(node).is_some_and(|known| known.contains(&NodeId(4)));
+                let known = members_before_rise.get(node).is_some_and(|known| known.contains(&NodeId(4)));
                 assert!(!known, "node 4 joined {early:?} early, and does not support feature level {level}");
             }
         }

@@ -37,7 +37,7 @@ fn check_engine(family: &ScenarioFamily, engine: Engine) -> Result<(), String> {
 /// Loads one run of a file. Without `seed`, the file's own seed applies.
 pub(crate) fn case(name: &str, seed: Option<u64>) -> Result<Case, String> {
     if seed.is_none() && has_extension(name, "json") {
-        return Case::load(name.as_ref());
+        return load_run(name.as_ref());
     }
     let file = load(name)?;
     let (seed, bug) = (seed.unwrap_or(file.seed()), file.mistake());
@@ -47,13 +47,21 @@ pub(crate) fn case(name: &str, seed: Option<u64>) -> Result<Case, String> {
 fn load(name: &str) -> Result<ScenarioFile, String> {
     let path = Path::new(name);
     if has_extension(name, "json") {
-        return Ok(Case::load(path)?.into_scenario_file(path));
+        return Ok(load_run(path)?.into_scenario_file(path));
     }
     let file = ScenarioFile::load(path)?;
     for warning in file.warnings() {
         note(&format!("chaos: warning: {warning}"));
     }
     Ok(file)
+}
+
+fn load_run(path: &Path) -> Result<Case, String> {
+    let case = Case::load(path)?;
+    for warning in case.scenario.faults.iter().filter_map(|fault| fault.kind.level_warning()) {
+        note(&format!("chaos: warning: {}: {warning}", path.display()));
+    }
+    Ok(case)
 }
 
 fn has_extension(name: &str, wanted: &str) -> bool {

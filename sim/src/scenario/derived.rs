@@ -3,6 +3,7 @@
 
 use super::{Action, BrokerOption, FaultKind};
 use super::{NodeSpec, Scenario, Threshold};
+use broker_core::TopicFilter;
 use broker_core::ids::NodeId;
 use broker_core::internal::annotation::MessageOptions;
 use broker_core::internal::architecture::ownership::FoundingKey;
@@ -10,7 +11,6 @@ use broker_core::internal::backlog::BacklogOptions;
 use broker_core::limits::Limits;
 use broker_core::membership::Placement;
 use broker_core::wal::WalOptions;
-use broker_core::{FeatureLevel, TopicFilter};
 
 /// The sizes of the files that store queued messages, on nodes with small WAL segments. A few messages fill
 /// such a file.
@@ -101,12 +101,9 @@ impl Scenario {
     /// older versions, or if no topic has more levels than the default key covers. Otherwise, or with
     /// [`BrokerOption::ShardKey`], the default key is used, so the simulations cover both.
     fn shard_key(&self) -> FoundingKey {
-        let mut old_levels = self.faults.iter().filter_map(|fault| fault.kind.upgrades_from());
-        if self.has_option(BrokerOption::ShardKey) && old_levels.all(|level| level >= FeatureLevel::new(3)) {
+        if self.has_option(BrokerOption::ShardKey) {
             return FoundingKey::DEFAULT;
         }
-        let is_upgrade =
-            |kind: &FaultKind| matches!(kind, FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. });
         let workloads = self.clients.iter().flat_map(|client| &client.workload).flat_map(|load| &load.topics);
         let steps = self.steps.iter().filter_map(|step| match &step.action {
             Action::Publish(publish) => Some(&publish.topic),
@@ -114,7 +111,7 @@ impl Scenario {
         });
         let is_deep =
             workloads.chain(steps).any(|topic| topic.split('/').count() > FoundingKey::DEFAULT.levels.into());
-        if is_deep && !self.faults.iter().any(|fault| is_upgrade(&fault.kind)) {
+        if is_deep && !self.faults.iter().any(|fault| fault.kind.upgrades_from().is_some()) {
             FoundingKey::DEFAULT
         } else {
             FoundingKey::WHOLE_TOPIC

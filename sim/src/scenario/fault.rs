@@ -329,8 +329,8 @@ pub enum FaultKind {
         client: ClientNo,
     },
     /// The node is upgraded. Until the fault ends, every start of the node uses an old binary that supports
-    /// only the first feature level. The node is stopped when the fault begins, and runs the current binary
-    /// once the fault has ended.
+    /// only [`FeatureLevel::OLDEST_SERVED`]. The node is stopped when the fault begins, and runs the current
+    /// binary once the fault has ended.
     Upgrade {
         /// The node.
         node: NodeId,
@@ -349,7 +349,8 @@ pub enum FaultKind {
         node: NodeId,
         /// Whether the old binary shuts down gracefully. If not, it is killed.
         orderly: bool,
-        /// The newest feature level of the old binary.
+        /// The newest feature level of the old binary. A level below [`FeatureLevel::OLDEST_SERVED`], which
+        /// stored scenarios may name, counts as that level.
         level: FeatureLevel,
     },
     /// A share of the packets from one node to another is lost. TCP retransmits them, so the

@@ -30,7 +30,7 @@ pub enum BrokerOption {
     /// `user_name_as_client_id = true`. All clients then send the same identifier. The history shows their
     /// own identifiers, which are also their user names.
     UserNameAsClientId,
-    /// `sharding.key_levels = 2`, unless a node starts with a version that has no shard keys.
+    /// `sharding.key_levels = 2`.
     ShardKey,
     /// `latency_budget_ms = 100`, the largest value.
     LatencyBudget,

@@ -429,6 +429,9 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             visit_node(fields, node, targets);
             fields.required("level", level, &POSITIVE.at_most(FeatureLevel::NEWEST.number().into()));
             fields.optional("graceful", orderly, true, &Flag);
+            if let Some(message) = kind.level_warning() {
+                fields.warn(fields.diagnostic("level", message));
+            }
         }
     }
 }

@@ -279,6 +279,7 @@ fn settings_without_an_effect_are_warnings() {
             "cannot combine this option",
         ),
         ("fault = [{ kind = 'configure', option = 'shard-key', at = '3s' }]", "`at` has no effect"),
+        ("fault = [{ kind = 'upgrade-from', node = 1, level = 2, at = '1s', for = '1s' }]", "runs level 6"),
         ("fault = [{ kind = 'wipe' }]", "node 1 loses its data"),
         ("step = [{ client = 'a', at = '11s', action = 'ping' }]", "never happens"),
         ("step = [{ client = 'a', after = 7, action = 'ping' }]", "no other step has the id 7"),

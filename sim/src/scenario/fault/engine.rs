@@ -2,7 +2,6 @@
 
 use super::{Direction, FaultKind};
 use crate::history::ClientNo;
-use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use sans_io_sim::Node;
 use sans_io_sim::fault::{ClientFault, Effects, Fault};
@@ -28,11 +27,6 @@ impl FaultKind {
     /// the leader with a specific node.
     pub(crate) fn to_engine(&self, engine_node: impl Fn(NodeId) -> Node) -> Fault {
         let of_client = |client: ClientNo, fault| Fault::Client { client: client.index(), fault };
-        let upgrade = |node, level: FeatureLevel, graceful| Fault::Upgrade {
-            node: engine_node(node),
-            from: level.number().into(),
-            graceful,
-        };
         let all = |nodes: &[NodeId]| nodes.iter().map(|node| engine_node(*node)).collect::<Vec<Node>>();
         match *self {
             FaultKind::Kill { node } => Fault::Kill(engine_node(node)),
@@ -77,8 +71,10 @@ impl FaultKind {
             }
             FaultKind::SmallDisk { node, bytes } => Fault::SmallDisk { node: engine_node(node), bytes },
             FaultKind::Stop { node } => Fault::Stop(engine_node(node)),
-            FaultKind::Upgrade { node, orderly } => upgrade(node, FeatureLevel::FIRST, orderly),
-            FaultKind::UpgradeFrom { node, level, orderly } => upgrade(node, level, orderly),
+            FaultKind::Upgrade { node, orderly } | FaultKind::UpgradeFrom { node, orderly, .. } => {
+                let level = self.upgrades_from().expect("the fault is an upgrade");
+                Fault::Upgrade { node: engine_node(node), from: level.number().into(), graceful: orderly }
+            }
             FaultKind::Latency { client, extra_ms } => of_client(client, ClientFault::Latency { extra_ms }),
             FaultKind::Reset { client } => of_client(client, ClientFault::Reset),
             FaultKind::HalfOpen { client } => of_client(client, ClientFault::HalfOpen),

@@ -452,7 +452,7 @@ fault_table! {
         about: "a node that runs an older version stops, and restarts with the current version",
         host: node,
     }
-    UpgradeFrom { node: NODE, orderly: true, level: FeatureLevel::FIRST } => {
+    UpgradeFrom { node: NODE, orderly: true, level: FeatureLevel::OLDEST_SERVED } => {
         keyword: "upgrade-from",
         name: "upgrade",
         about: "a node that runs an older version stops, and restarts with the current version",

@@ -11,8 +11,21 @@ impl FaultKind {
     /// The newest feature level of the old binary, if the fault is an upgrade.
     pub const fn upgrades_from(&self) -> Option<FeatureLevel> {
         match self {
-            FaultKind::Upgrade { .. } => Some(FeatureLevel::FIRST),
-            FaultKind::UpgradeFrom { level, .. } => Some(*level),
+            FaultKind::UpgradeFrom { level, .. } if level.number() > FeatureLevel::OLDEST_SERVED.number() => {
+                Some(*level)
+            }
+            FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => Some(FeatureLevel::OLDEST_SERVED),
+            _ => None,
+        }
+    }
+
+    /// A warning for the user, if the fault names a feature level that no node can run.
+    pub fn level_warning(&self) -> Option<String> {
+        let oldest = FeatureLevel::OLDEST_SERVED;
+        match *self {
+            FaultKind::UpgradeFrom { node, level, .. } if level < oldest => Some(format!(
+                "feature level {level} is no longer supported; node {node} runs level {oldest} until its upgrade"
+            )),
             _ => None,
         }
     }

@@ -52,9 +52,6 @@ pub(super) struct Script {
     pub(super) pauses: Vec<Pause>,
     /// The only node without clients.
     pub(super) spare: NodeId,
-    /// Whether the script leaves out shared subscriptions and No Local, which have documented limitations below
-    /// feature level 4. Only such a script can begin at an older level.
-    pub(super) suits_all_levels: bool,
     rng: Rng,
     online: BTreeSet<ClientNo>,
     now_ms: u64,
@@ -78,16 +75,8 @@ impl Script {
         }
         crate::generate::generator::use_production_timers(&mut scenario);
         let spare = NodeId(rng.between(1, nodes.into()) as u32);
-        let suits_all_levels = rng.fork("levels").chance(1, 3);
-        let mut script = Script {
-            scenario,
-            pauses: Vec::new(),
-            spare,
-            suits_all_levels,
-            rng,
-            online: BTreeSet::new(),
-            now_ms: START_MS,
-        };
+        let mut script =
+            Script { scenario, pauses: Vec::new(), spare, rng, online: BTreeSet::new(), now_ms: START_MS };
         let rooms: Vec<Room> = (0..ROOMS).map(|number| script.add_room(number)).collect();
         let mut backlog = script.add_backlog();
         for period in 0..PERIODS {
@@ -220,7 +209,7 @@ impl Script {
 
     fn subscribe(&mut self, room: &Room, client: ClientNo) {
         let subscription = Subscription {
-            no_local: self.rng.chance(1, 5) && !self.suits_all_levels,
+            no_local: self.rng.chance(1, 5),
             retain_as_published: self.rng.chance(1, 4),
             retain_handling: *self.rng.pick(&[0, 0, 0, 1, 2]),
             ..Subscription::plain(room.prefix.clone() + *self.rng.pick(&FILTERS), *self.rng.pick(&ANY_QOS))
@@ -292,8 +281,7 @@ impl Script {
             (self.add_client(ClientSpec::durable(&name, version)), Some(subscription))
         });
         let producer = self.add_client(ClientSpec::durable("producer", Version::V5));
-        let count = if self.suits_all_levels { 2 } else { consumers.len() };
-        Backlog { producer, consumers: consumers[..count].to_vec() }
+        Backlog { producer, consumers: consumers.to_vec() }
     }
 
     /// Consumers drain their queues during the first second of a period, and leave. Then the producer queues

@@ -3,7 +3,6 @@
 use super::script::{Pause, Script};
 use crate::generate::generator::cluster::upgrades::upgrade;
 use crate::generate::generator::low_threshold_range;
-use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use sim::scenario::{BrokerOption, FaultKind, NodeSpec, Scenario, Threshold};
@@ -37,7 +36,7 @@ impl Variation {
             if variation.rng.chance(2, 3) {
                 variation.outages.push(pause);
                 match pause.is_idle {
-                    true => variation.interrupt_cluster(pause.from_ms, script.suits_all_levels),
+                    true => variation.interrupt_cluster(pause.from_ms),
                     false => variation.interrupt_node(script.spare, pause.from_ms),
                 }
             }
@@ -98,7 +97,7 @@ impl Variation {
     }
 
     /// Restarts or upgrades all nodes at once, while no client is connected.
-    fn interrupt_cluster(&mut self, at_ms: u64, suits_all_levels: bool) {
+    fn interrupt_cluster(&mut self, at_ms: u64) {
         let choice = self.rng.below(if self.is_reconfigured { 3 } else { 6 });
         self.is_reconfigured |= choice >= 3;
         for node in self.scenario.topology.nodes.iter().map(|spec| spec.node).collect::<Vec<_>>() {
@@ -106,13 +105,7 @@ impl Variation {
                 0 => FaultKind::Kill { node },
                 1 => FaultKind::PowerLoss { node },
                 2 => FaultKind::Stop { node },
-                _ if suits_all_levels => upgrade(self.scenario.seed, node, choice > 3),
-                _ => {
-                    let level = FeatureLevel::new(
-                        self.rng.between(4, (FeatureLevel::NEWEST.number() - 1).into()) as _,
-                    );
-                    FaultKind::UpgradeFrom { node, orderly: choice > 3, level }
-                }
+                _ => upgrade(node, choice > 3),
             };
             self.add(at_ms, FAULT_MS, kind);
         }

@@ -41,7 +41,7 @@ fn make(seed: u64) -> Scenario {
     let (gone_ms, back_ms) = (builder.ms(200, 1_200), builder.ms(2_500, 5_000));
     builder.away(absent, gone_ms, back_ms);
     let (down_ms, orderly) = (builder.ms(10, 800), builder.rng.chance(1, 2));
-    builder.fault(at_ms, at_ms + down_ms, upgrades::upgrade(seed, NODE, orderly));
+    builder.fault(at_ms, at_ms + down_ms, upgrades::upgrade(NODE, orderly));
     if builder.rng.chance(1, 2) {
         let before_ms = builder.ms(300, at_ms);
         builder.crash(before_ms);

@@ -1,7 +1,6 @@
 //! The scenario under construction, with the helpers that traits share.
 
 use crate::generate::generator::cluster;
-use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::limits::Limits;
@@ -139,9 +138,9 @@ impl<'a> Builder<'a> {
         self.scenario.faults.iter().any(|fault| is_wanted(&fault.kind))
     }
 
-    /// Whether some node starts with a version that lacks the feature `level`.
-    pub(super) fn starts_below(&self, level: FeatureLevel) -> bool {
-        self.has_fault(|kind| kind.upgrades_from().is_some_and(|old| old < level))
+    /// Whether some node starts with an older version.
+    pub(super) fn has_upgrade(&self) -> bool {
+        self.has_fault(|kind| kind.upgrades_from().is_some())
     }
 
     pub(super) fn has_small_disks(&self) -> bool {

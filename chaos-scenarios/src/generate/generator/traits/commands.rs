@@ -73,8 +73,7 @@ pub(super) fn outdated_new_member(builder: &mut Builder<'_>) {
     let node = members::join(builder.scenario, at_ms);
     // The node starts only when it joins, so that its links begin at the cluster's final feature level.
     builder.fault(0, at_ms, FaultKind::Kill { node });
-    let upgrade = upgrades::upgrade(builder.scenario.seed, node, true);
-    builder.fault(at_ms + 2_500, 100, upgrade);
+    builder.fault(at_ms + 2_500, 100, upgrades::upgrade(node, true));
 }
 
 /// Adds a durable subscriber with a will, which publishes steadily and is offline for a while.

@@ -2,9 +2,9 @@
 
 use super::builder::Builder;
 use crate::generate::generator::cluster::{self, members};
+use broker_core::TopicName;
 use broker_core::membership::Placement;
 use broker_core::time::Instant;
-use broker_core::{FeatureLevel, TopicName};
 use sim::history::Qos;
 use sim::scenario::{Action, Direction, Fault, FaultKind, PublishSpec, Span, Weights, When};
 
@@ -95,8 +95,8 @@ pub(super) fn full_disks(builder: &mut Builder<'_>) {
 
 /// Gives some nodes disks of a fixed capacity, and fills them with the queue of an absent subscriber.
 pub(super) fn small_disks(builder: &mut Builder<'_>) {
-    // Versions below level 3 stop when their disk is full, and the queues of the base clients must fit.
-    if builder.starts_below(FeatureLevel::new(3)) || builder.has_large_payloads() {
+    // The queues of the base clients must fit.
+    if builder.has_large_payloads() {
         return;
     }
     let mut nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
@@ -134,9 +134,8 @@ pub(super) fn lost_disk(builder: &mut Builder<'_>) {
         FaultKind::PermanentFailure { node },
     ]);
     // A failed member with an older version must be replaced, or the feature level could never rise.
-    let has_upgrade = builder.has_fault(|kind| kind.upgrades_from().is_some());
     // Replicas cannot move to a failed member either.
-    let is_needed = has_upgrade || builder.has_fault(moves_replicas);
+    let is_needed = builder.has_upgrade() || builder.has_fault(moves_replicas);
     let stays_member = kind == FaultKind::PermanentFailure { node } && !is_needed && builder.base.min > 0;
     builder.fault(at_ms, 50, kind);
     if !stays_member {

@@ -2,16 +2,15 @@
 
 use super::builder::Builder;
 use super::limits::add_visitor;
-use broker_core::FeatureLevel;
 use broker_core::time::Instant;
 use sim::history::{Qos, Version};
 use sim::scenario::{
     AccessAction, AccessRule, Action, BrokerOption, BuggifyPoint, FaultKind, PublishSpec, WillSpec,
 };
 
-/// Founds a cluster with a shard key, if its older versions support one.
+/// Gives a shard key to a cluster that starts with older versions. It would otherwise use whole topics.
 pub(super) fn shard_key(builder: &mut Builder<'_>) {
-    if builder.starts_below(FeatureLevel::NEWEST) && !builder.starts_below(FeatureLevel::new(3)) {
+    if builder.has_upgrade() {
         set(builder, BrokerOption::ShardKey);
     }
 }

@@ -1,7 +1,6 @@
 //! Traits that add subscribers.
 
 use super::builder::Builder;
-use broker_core::FeatureLevel;
 use broker_core::time::Instant;
 use sim::history::{Qos, Subscription, Version};
 use sim::scenario::{Action, CleanStart, FaultKind, PublishSpec, Roams, Span, Weights};
@@ -143,7 +142,7 @@ pub(super) fn crowd(builder: &mut Builder<'_>) {
 pub(super) fn other_user(builder: &mut Builder<'_>) {
     // Sessions have no owner below feature level 2, which a cluster reaches once all members have met.
     let is_early = builder.is_cluster() && builder.base.min == 0;
-    if is_early || builder.is_clean_only || builder.starts_below(FeatureLevel::OWNED_SESSIONS) {
+    if is_early || builder.is_clean_only {
         return;
     }
     let (owner, other) = (builder.add_client("owner", true), builder.add_client("other", true));
