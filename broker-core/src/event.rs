@@ -9,9 +9,6 @@ use bytestring::ByteString;
 use serde::Serialize;
 use std::fmt;
 
-#[doc(hidden)]
-pub use crate::compat::names::event::*;
-
 /// An event emitted by the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Event {

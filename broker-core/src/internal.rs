@@ -2,8 +2,6 @@
 //!
 //! **Not covered by the compatibility promise:** anything here may change in any commit.
 
-pub use crate::{base, message, replication, shard, topic};
-
 /// The records of devices and topics, and the detailed trace.
 pub mod activity {
     pub use crate::activity::*;
@@ -44,6 +42,10 @@ pub mod architecture {
 /// Backup, restore and salvage.
 pub mod backup {
     pub use crate::backup::*;
+}
+
+pub mod base {
+    pub use crate::base::*;
 }
 
 /// The driver's interface to the bridges.
@@ -87,12 +89,28 @@ pub mod markers {
     pub use crate::variants::Variant;
 }
 
+pub mod message {
+    pub use crate::message::*;
+}
+
 pub mod probe {
     pub use crate::probe::{FrameView, Probe};
 }
 
 pub mod raft {
     pub use crate::raft::*;
+}
+
+pub mod replication {
+    pub use crate::replication::*;
+}
+
+pub mod shard {
+    pub use crate::shard::*;
+}
+
+pub mod topic {
+    pub use crate::topic::*;
 }
 
 /// The driver's interface to message segments.

@@ -113,28 +113,19 @@ mod admin;
 mod api;
 mod architecture;
 mod backup;
+mod base;
 mod bridge;
 mod gateway;
+mod message;
 mod raft;
+mod replication;
+mod shard;
+mod topic;
 #[cfg(feature = "simulation")]
 mod variants;
 
 #[doc(hidden)]
-mod compat;
-#[doc(hidden)]
 pub mod internal;
-
-// Implementation modules that stay public, but undocumented, because a release exported them.
-#[doc(hidden)]
-pub mod base;
-#[doc(hidden)]
-pub mod message;
-#[doc(hidden)]
-pub mod replication;
-#[doc(hidden)]
-pub mod shard;
-#[doc(hidden)]
-pub mod topic;
 
 pub use api::{
     Availability, Broker, ClusterSetup, Connected, Durability, Federation, Forward, Input, MemoryPressure,
@@ -144,6 +135,3 @@ pub use api::{
 pub use base::{feature_level::FeatureLevel, ids, limits, time};
 #[doc(inline)]
 pub use topic::{TopicFilter, TopicName};
-
-#[doc(hidden)]
-pub use crate::compat::modules::*;

@@ -10,8 +10,6 @@ mod next_hops;
 pub(crate) mod origin_time;
 pub(crate) mod recording;
 
-#[doc(hidden)]
-pub use crate::compat::names::message::*;
 pub use crate::extension::routing::node_of;
 
 use crate::base::ids::NodeId;

@@ -27,13 +27,9 @@
 
 pub mod check;
 pub mod cli;
-mod compat;
 pub mod explain;
 pub mod generate;
 mod input_file;
 mod program;
 pub mod run;
 pub mod study;
-
-#[doc(hidden)]
-pub use crate::compat::modules::*;

@@ -112,8 +112,6 @@
 extern crate quorate_madsim as tokio;
 
 mod commands;
-#[doc(hidden)]
-mod compat;
 pub mod config;
 #[doc(hidden)]
 pub mod internal;
@@ -131,10 +129,3 @@ pub use quorate_node::{
     transport::{Listener, Net, Stream, TokioNet},
     util::clock::{Clock, wall as wall_time},
 };
-
-// These implementation modules stay public because a released version exported them.
-#[doc(hidden)]
-pub use quorate_node::{auth, node, storage};
-
-#[doc(hidden)]
-pub use crate::compat::modules::*;

@@ -29,7 +29,6 @@ mod backup;
 mod client;
 mod clients;
 mod cluster_view;
-mod compat;
 pub mod conductor;
 mod context;
 pub mod disk;

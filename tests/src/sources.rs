@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 /// The crates of the workspace.
 pub const CRATES: [&str; 5] = ["broker-core", "sim", "chaos-scenarios", "real-runtime", "tests"];
 
-/// `text` without comments, tests and re-exports of `compat`. A test module within a file is the last
-/// thing in it.
+/// `text` without comments and tests. A test module within a file is the last thing in it.
 pub fn production_code(text: &str) -> String {
     let mut code = Vec::new();
-    let mut lines =
-        text.lines().filter(|line| !line.trim_start().starts_with("//") && !is_compat_export(line));
+    let mut lines = text.lines().filter(|line| !line.trim_start().starts_with("//"));
     while let Some(line) = lines.next() {
         if line.trim() != "#[cfg(test)]" {
             code.push(line);
@@ -20,11 +18,6 @@ pub fn production_code(text: &str) -> String {
         }
     }
     code.join("\n")
-}
-
-/// Whether `line` is the glob re-export by which a module offers its former names.
-pub fn is_compat_export(line: &str) -> bool {
-    line.starts_with("pub use crate::compat::") && line.ends_with("::*;")
 }
 
 /// The files of broker-core that are part of the broker.
@@ -39,10 +32,9 @@ pub fn is_test_module(path: &Path) -> bool {
     path.iter().skip_while(|part| *part != "src").any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// All Rust files of the workspace, except generated ones.
+/// All Rust files of the workspace.
 pub fn sources() -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = CRATES.iter().flat_map(|name| rust_files(&root().join(name))).collect();
-    files.retain(|path| !read(path).starts_with("// @generated"));
+    let files: Vec<PathBuf> = CRATES.iter().flat_map(|name| rust_files(&root().join(name))).collect();
     assert!(files.len() > 50, "too few source files were found");
     files
 }

@@ -14,7 +14,6 @@ mod fixtures;
 mod kill9;
 mod parser_fuzz;
 mod promised_to_programs;
-mod released_program;
 mod repo;
 mod serving;
 mod tls;

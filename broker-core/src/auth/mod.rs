@@ -17,9 +17,6 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::sync::Arc;
 
-#[doc(hidden)]
-pub use crate::compat::names::auth::*;
-
 /// Authenticates clients and determines their permissions. Implemented by drivers.
 pub trait AuthProvider {
     /// Checks `credentials`. The driver passes the decision to the core as an input, now or later.

@@ -14,9 +14,6 @@ use serde::{Deserialize, Deserializer, Serialize};
 use std::cell::{Cell, RefCell};
 use std::fmt;
 
-#[doc(hidden)]
-pub use crate::compat::names::base_format::*;
-
 /// The marker that precedes the version byte of a type that was encoded without one at feature
 /// level 1. It distinguishes the two encodings: the marker is an overlong varint, which postcard
 /// never writes, so no unversioned value starts with it.

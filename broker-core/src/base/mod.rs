@@ -22,6 +22,3 @@ pub(crate) mod stepwise;
 pub mod text;
 pub mod time;
 pub mod timers;
-
-#[doc(hidden)]
-pub use crate::compat::names::base::*;

@@ -9,9 +9,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-#[doc(hidden)]
-pub use crate::compat::names::replication_configuration::*;
-
 /// The membership of a Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {

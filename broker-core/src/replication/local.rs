@@ -13,9 +13,6 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::fmt;
 
-#[doc(hidden)]
-pub use crate::compat::names::replication_local::*;
-
 /// The format versions of an [`Entry`]. They differ from all record versions that cluster members
 /// write, so that the WAL of a standalone node can be told from the WAL of a cluster member.
 pub(super) const VERSIONS: Versions = Versions(&[

@@ -14,6 +14,3 @@ pub use node_log::{NodeLog, NodeLogError};
 pub use receipt::{Committed, Receipt, ResponseKind};
 pub use replica::{HardState, LogEntry, Replica, SnapshotMeta};
 pub use upstream::Upstream;
-
-#[doc(hidden)]
-pub use crate::compat::names::replication::*;

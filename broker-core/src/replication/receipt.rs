@@ -7,9 +7,6 @@
 use crate::base::ids::{ConnId, PacketId, Position, ShardId};
 use crate::base::time::Instant;
 
-#[doc(hidden)]
-pub use crate::compat::names::replication_receipt::*;
-
 /// A response that the broker owes to a client, to be sent once the request's effect is committed.
 /// Sending consumes the receipt, so the response is sent at most once.
 #[derive(Debug)]

@@ -8,9 +8,6 @@ use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-#[doc(hidden)]
-pub use crate::compat::names::replication_replica::*;
-
 /// Maximum bytes of snapshot data or entries in one record, chunk or message, unless a single entry
 /// is larger.
 pub(super) const PIECE_BYTES: usize = 1 << 20;

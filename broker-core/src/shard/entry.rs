@@ -26,9 +26,6 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 
-#[doc(hidden)]
-pub use crate::compat::names::shard_entry::*;
-
 /// One entry of a shard's log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {

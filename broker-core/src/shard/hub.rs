@@ -17,9 +17,6 @@ use crate::topic::{TopicFilter, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-#[doc(hidden)]
-pub use crate::compat::names::shard_hub::*;
-
 /// Once a gateway's queue holds this many retained messages, subscriptions that match many more must wait.
 pub(crate) const RETAINED_WINDOW: u64 = 4_096;
 /// A subscription that matches at most this many retained messages gets `SMALL_RETAINED_WINDOW`.

@@ -61,6 +61,3 @@ pub use snapshot::encoder::ShardSnapshotEncoder;
 pub(crate) use snapshot::encoder::snapshot_chunk_bytes;
 pub use state::ShardState;
 pub use verdict::{CachedResponse, Effect, Verdict};
-
-#[doc(hidden)]
-pub use crate::compat::names::shard::*;

@@ -34,9 +34,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use suspension::Suspensions;
 
-#[doc(hidden)]
-pub use crate::compat::names::shard_participant::*;
-
 /// The part of a session's state that is held by a shard whose topics the session uses: its queue,
 /// its subscriptions to those topics, and its unreleased QoS 2 packet identifiers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

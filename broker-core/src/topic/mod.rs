@@ -12,6 +12,3 @@ pub use filter::TopicFilter;
 pub use name::TopicName;
 pub use retained_topics::RetainedTopics;
 pub use trie::SubscriptionTrie;
-
-#[doc(hidden)]
-pub use crate::compat::names::topic::*;

@@ -19,9 +19,6 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 pub use trace::{Direction, TraceBatch, TraceFilter, TracedMessage, TracedPacket};
 
-#[doc(hidden)]
-pub use crate::compat::names::view::*;
-
 /// Read-only queries of a node's state, for monitoring and administration.
 pub trait View {
     /// Node-wide statistics, and all shards as this node knows them.

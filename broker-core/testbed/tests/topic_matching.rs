@@ -108,16 +108,14 @@ proptest! {
         filters in proptest::collection::vec(any_filter(), 1..20),
     ) {
         let mut store = RetainedTopics::new();
-        #[expect(deprecated, reason = "released programs may use it")]
-        let mut former = broker_core::internal::topic::RetainedStore::new();
         let mut model = BTreeMap::new();
         for (number, (set, topic)) in changes.into_iter().enumerate() {
             if set {
                 let before = model.insert(topic.clone(), number);
-                prop_assert_eq!((store.set(topic.clone(), number), former.set(topic, number)), (before, before));
+                prop_assert_eq!(store.set(topic, number), before);
             } else {
                 let before = model.remove(&topic);
-                prop_assert_eq!((store.remove(&topic), former.remove(&topic)), (before, before));
+                prop_assert_eq!(store.remove(&topic), before);
             }
             prop_assert_eq!(store.len(), model.len());
             prop_assert_eq!(store.is_empty(), model.is_empty());
@@ -133,9 +131,6 @@ proptest! {
             let mut found = Vec::new();
             store.for_each_match(filter, |topic, &number| found.push((topic.clone(), number)));
             prop_assert!(found.is_sorted_by(|a, b| a.0.levels().lt(b.0.levels())), "{}", filter);
-            let mut same = Vec::new();
-            former.for_each_match(filter, |topic, &number| same.push((topic.clone(), number)));
-            prop_assert_eq!(&found, &same, "{}", filter);
             found.sort();
             let expected: Vec<_> = model.clone().into_iter().filter(|(topic, _)| filter.matches(topic)).collect();
             prop_assert_eq!(found, expected, "{}", filter);

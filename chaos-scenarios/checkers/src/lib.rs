@@ -13,5 +13,3 @@ pub mod losses;
 pub mod model;
 pub mod registry;
 pub mod situations;
-
-mod compat;

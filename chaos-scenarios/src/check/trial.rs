@@ -1,8 +1,5 @@
 //! Runs one scenario, and checks its invariants.
 
-#[doc(hidden)]
-pub use crate::compat::names::trial::*;
-
 use super::{first_site, pairs};
 use crate::generate::families::ScenarioFamily;
 use broker_core::time::Instant;

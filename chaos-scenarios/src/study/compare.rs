@@ -195,9 +195,6 @@ mod by_name {
     }
 }
 
-#[doc(hidden)]
-pub use crate::compat::names::compare::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -146,29 +146,6 @@ pub(crate) fn check(package: &str) -> Command {
     cargo(&format!("check --quiet --locked --manifest-path {package}/Cargo.toml"))
 }
 
-/// Type-checks the uses of all released public items.
-pub(crate) fn check_released_api() -> Command {
-    cargo("check --quiet --locked -p released-api --features checks")
-}
-
-/// Writes rustdoc's JSON output for the libraries `crates`. The format is unstable, hence `RUSTC_BOOTSTRAP`.
-/// Without hidden items, rustdoc would omit the items that are re-exported from a hidden module.
-pub(crate) fn rustdoc_json(crates: &[&str]) -> Command {
-    let flags = "-Z unstable-options --output-format json --cap-lints allow --document-hidden-items";
-    let mut command = cargo("doc --quiet --locked --no-deps --lib --all-features");
-    command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
-    command.env("RUSTC_BOOTSTRAP", "1").env("RUSTDOCFLAGS", flags);
-    command
-}
-
-/// Lists the libraries `crates` and their dependencies. The line of a local package ends with its path in
-/// parentheses.
-pub(crate) fn dependencies(crates: &[&str]) -> Command {
-    let mut command = cargo("tree --quiet --locked --edges normal --prefix none");
-    command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
-    command
-}
-
 pub(crate) fn fuzz_tests() -> Command {
     cargo(&format!("test --test {INTEGRATION} _fuzz -- --nocapture"))
 }

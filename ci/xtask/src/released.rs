@@ -78,7 +78,7 @@ fn with_profiles(manifest: &str, current: &str) -> String {
 }
 
 /// Extracts the sources of `commit` into `tree`.
-pub(crate) fn extract(commit: &str, tree: &Path) -> Result<()> {
+fn extract(commit: &str, tree: &Path) -> Result<()> {
     if Command::new("git").args(["cat-file", "-e", commit]).capture()?.success().is_err() {
         return Err(Error::Usage(format!(
             "this checkout lacks the released commit {commit}; in a shallow clone, run `git fetch --unshallow`"
@@ -90,7 +90,7 @@ pub(crate) fn extract(commit: &str, tree: &Path) -> Result<()> {
     Command::new("tar").arg("-xf").arg(&archive).current_dir(tree).run()
 }
 
-pub(crate) fn tree_of(commit: &str) -> Result<PathBuf> {
+fn tree_of(commit: &str) -> Result<PathBuf> {
     files::absolute(Path::new("target/released").join(commit))
 }
 

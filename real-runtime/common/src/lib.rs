@@ -21,7 +21,6 @@ pub mod mosquitto_conf;
 pub mod noun;
 pub mod output;
 pub mod quantity;
-pub mod released;
 pub mod retention;
 pub mod secret;
 pub mod sliced_writer;
@@ -30,5 +29,3 @@ pub mod table;
 pub mod text_file;
 pub mod toml_depth;
 pub mod version;
-
-mod compat;

@@ -23,5 +23,3 @@ pub mod simulation;
 pub mod storage;
 pub mod transport;
 pub mod util;
-
-mod compat;

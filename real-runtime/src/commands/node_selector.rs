@@ -78,7 +78,7 @@ pub(super) fn has_options(options: &ConnectionOptions) -> bool {
 }
 
 /// Whether a connection option other than `--config` is on the command line.
-pub(super) fn has_http_options(options: &ConnectionOptions) -> bool {
+fn has_http_options(options: &ConnectionOptions) -> bool {
     options.connection.is_some()
         || options.url.is_some()
         || options.token_file.is_some()

@@ -9,7 +9,6 @@
 #![doc = include_str!("../README.md")]
 
 mod campaign;
-mod compat;
 pub mod disk;
 mod event_queue;
 pub mod fault;
@@ -36,8 +35,6 @@ pub mod world;
 pub use campaign::{
     Campaign, ClusterState, Failure, FailureGroup, FaultClass, NodeState, Strategy, Summary, Transition, Why,
 };
-#[doc(hidden)]
-pub use compat::{Because, Down, Trouble, What};
 pub use host::Node;
 pub use machine::{
     Client, Cluster, Event, Halt, History, Input, Io, Machine, Operation, Record, RequestId, SyncId,

@@ -1,7 +1,5 @@
 //! Building blocks of the engine, for tests that model a single component. Unlike the rest of the
 //! crate, these items may change in any version.
 
-#[doc(hidden)]
-pub use crate::compat::parts::{parallel, shrink, timeline};
 pub use crate::event_queue::EventQueue;
 pub use crate::net::{Pipe, Segment};

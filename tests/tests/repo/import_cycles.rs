@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tests::sources::{is_test_module, production_code, read, root, rust_files};
 
 /// Top-level names that are not checked: the binaries, and the modules that only re-export items.
-const UNCHECKED: [&str; 4] = ["main", "bench", "compat", "internal"];
+const UNCHECKED: [&str; 3] = ["main", "bench", "internal"];
 
 /// Folders of broker-core that group files by topic and are not layers. Each of their files counts as
 /// a sibling of the folder's own siblings.

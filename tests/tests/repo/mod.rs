@@ -2,7 +2,6 @@
 
 mod bounded_reads;
 mod ci_jobs;
-mod compat;
 mod import_cycles;
 mod profiles;
 mod tidy;

@@ -81,7 +81,6 @@ const CRATES: &[(&str, &[&str])] = &[
         ],
     ),
     ("chaos-scenarios/campaign", &["chaos-scenarios", "quorate-testbed", "sim"]),
-    ("tests/released-api", &["broker-core", "chaos-scenarios", "real-runtime", "sans-io-sim", "sim"]),
     (
         "tests",
         &[
@@ -176,7 +175,7 @@ fn modules_of_the_core_import_only_lower_layers() {
     for path in core_files() {
         let relative = path.strip_prefix(&source).expect("the file is below `src`").with_extension("");
         let module = relative.iter().next().expect("a file has a name").to_string_lossy().into_owned();
-        if ["lib", "compat", "internal"].contains(&module.as_str()) {
+        if ["lib", "internal"].contains(&module.as_str()) {
             continue;
         }
         let own = *layer_of

@@ -43,9 +43,6 @@ mod waiting;
 pub(crate) mod history_builder;
 
 #[doc(hidden)]
-pub use crate::compat::checkers::*;
-
-#[doc(hidden)]
 pub use health::LAG_MAX as HEALTH_LAG_MAX;
 #[doc(hidden)]
 pub use messages::add_context;

@@ -38,9 +38,6 @@ pub use subscriptions::{Grant, Sub};
 pub(crate) use tenure::{garbled_at, held_until};
 pub use writes::Write;
 
-#[doc(hidden)]
-pub use crate::compat::model::*;
-
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::auth::Action;

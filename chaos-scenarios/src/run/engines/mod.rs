@@ -130,6 +130,3 @@ impl Engine {
         }
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::names::engines::*;

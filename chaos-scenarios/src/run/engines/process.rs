@@ -346,6 +346,3 @@ where
         ));
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::names::process::*;

@@ -110,6 +110,3 @@ pub fn first_difference(first: &[String], second: &[String]) -> Option<String> {
         |lines: &[String]| lines.get(index).cloned().unwrap_or_else(|| "the end of the trace".to_owned());
     Some(format!("the two runs first differ at event {index}:\n  {}\n  {}", event(first), event(second)))
 }
-
-#[doc(hidden)]
-pub use crate::compat::names::subprocess::*;

@@ -1,6 +1,5 @@
 //! The tasks, one module each. A task runs in the root of the repository.
 
-mod api;
 mod count;
 mod coverage;
 mod determinism;
@@ -30,7 +29,6 @@ pub(crate) struct Task {
 }
 
 pub(crate) const ALL: &[Task] = &[
-    Task { name: "api", help: api::HELP, run: api::run },
     Task { name: "count", help: count::HELP, run: count::run },
     Task { name: "coverage", help: coverage::HELP, run: coverage::run },
     Task { name: "determinism", help: determinism::HELP, run: determinism::run },

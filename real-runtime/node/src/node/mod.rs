@@ -82,9 +82,6 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-#[doc(hidden)]
-pub use crate::compat::names::node::*;
-
 /// A node shared by the tasks of one thread.
 pub type SharedNode<S> = Rc<RefCell<Node<S>>>;
 

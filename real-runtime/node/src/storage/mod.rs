@@ -24,9 +24,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::task::Context;
 
-#[doc(hidden)]
-pub use crate::compat::names::storage::*;
-
 /// The name of the [identity file](data_dir_identity).
 const IDENTITY_FILE: &str = "member.toml";
 

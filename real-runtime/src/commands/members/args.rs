@@ -4,7 +4,6 @@ use super::last_copy::LastCopy;
 use super::safe_to_stop;
 use crate::commands::admin::api::AdminOptions;
 use crate::commands::admin::confirm::Confirmation;
-use crate::commands::node_selector::has_http_options;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member, Weight};
 use clap::builder::TypedValueParser;
@@ -46,13 +45,6 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Whether the command needs the HTTP API or another option that [`MembersArgs`] lacks.
-    pub(crate) fn needs_http(&self) -> bool {
-        self.wide
-            || matches!(self.action, Some(Action::SafeToStop(_)))
-            || has_http_options(&self.admin.connection)
-    }
-
     pub(super) fn last_copy(&self) -> LastCopy {
         match self.action {
             Some(Action::Leave { last_copy, .. } | Action::Replace { last_copy, .. }) => last_copy,

@@ -1,6 +1,6 @@
 //! Machines that break the built-in invariants, and the reports that a campaign gives for them.
 
-use sans_io_sim::{Campaign, Duration, Failure, Halt, Input, Io, Machine, Node, Summary, Trouble};
+use sans_io_sim::{Campaign, Duration, Failure, FaultClass, Halt, Input, Io, Machine, Node, Summary};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The values of the `BUG` parameter, which selects how the test machine misbehaves.
@@ -144,7 +144,7 @@ impl Machine for Numbers {
 /// The messages that node 1 has received, in runs without faults.
 fn received(campaign: Campaign<Numbers>) -> Vec<Vec<u32>> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    let campaign = campaign.nodes(2).clients(1, 1).troubles(&[]).last((), Duration::from_millis(100));
+    let campaign = campaign.nodes(2).clients(1, 1).fault_classes(&[]).last((), Duration::from_millis(100));
     let campaign = campaign.check("collects the received messages", move |history| {
         let last = history.last_answers();
         sender.send(last[1].1.clone()).map_err(|error| error.to_string().into())
@@ -174,7 +174,7 @@ fn links_keep_the_order_and_datagrams_do_not() {
 
 #[test]
 fn a_single_node_gets_no_network_faults() {
-    let campaign = Campaign::<Faulty<NO_BUG>>::new(|_| 0).nodes(1).troubles(&Trouble::NETWORK);
+    let campaign = Campaign::<Faulty<NO_BUG>>::new(|_| 0).nodes(1).fault_classes(&FaultClass::NETWORK);
     let summary = campaign.try_run(0..50).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(summary.faults.is_empty(), "{summary}");
 }
@@ -203,7 +203,7 @@ impl Machine for LocalCounter {
 #[test]
 fn two_unreplicated_counters_are_not_linearizable() {
     let campaign = |nodes| {
-        let campaign = Campaign::<LocalCounter>::new(|_| 1).nodes(nodes).clients(3, 5).troubles(&[]);
+        let campaign = Campaign::<LocalCounter>::new(|_| 1).nodes(nodes).clients(3, 5).fault_classes(&[]);
         campaign.linearizable(0, |total: &mut u32, more, answer| {
             *total += more;
             answer.is_none_or(|answer| answer == total)

@@ -37,8 +37,8 @@ fn the_commented_examples_work_too() {
     assert_eq!(parsed.acl.len(), 1);
     assert!(parsed.acl[0].user.is_some() && parsed.acl[0].client.is_some());
     assert!(parsed.password_file.is_some());
-    // Only the main options are checked together, because the examples of `[[listener]]` exclude each other.
-    assert_eq!(crate::released::Config::from(parsed.clone()).check(), Ok(()));
+    // The examples of `[[listener]]` exclude each other.
+    assert_eq!(Config { listener: Vec::new(), ..parsed.clone() }.check(), Ok(()));
     // If an option has a default, its example must equal that default.
     let cluster = parsed.cluster.expect("the template has [cluster]");
     let left_out: String = toml::to_string(&cluster)
