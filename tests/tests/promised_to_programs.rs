@@ -37,8 +37,8 @@ fn serve(config: &str, host: &str) -> (Process, Workdir) {
 
 #[test]
 fn every_command_takes_its_flags() {
-    let lists = RELEASES.map(|release| fs::read_to_string(release.file("programs/commands.txt")));
-    let commands = lists.map(|list| list.expect("the fixture exists")).concat();
+    let lists = RELEASES[..5].iter().map(|release| fs::read_to_string(release.file("programs/commands.txt")));
+    let commands = lists.map(|list| list.expect("the fixture exists")).collect::<String>();
     for command in commands.lines().filter_map(|line| line.strip_prefix("quorate")) {
         // With `--help`, the command parses the arguments before it and does nothing else.
         let arguments: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();

@@ -9,7 +9,7 @@ use std::process::Command;
 
 /// The released commits, oldest first. `tests/tests/fixtures/releases.rs` has the same list, and checks that
 /// this line matches it.
-pub(crate) const COMMITS: &[&str] = &["9b8caab", "0726505", "8076adcb", "f3eb56d0", "8570a3e1"];
+pub(crate) const COMMITS: &[&str] = &["9b8caab", "0726505", "8076adcb", "f3eb56d0", "8570a3e1", "c8cb122c"];
 
 pub(crate) const LAST: &str = COMMITS[COMMITS.len() - 1];
 
