@@ -308,6 +308,8 @@ test("user interactions", async t => {
     await page.lists("2 h ago");
   });
 
+  await tab.value(`import("/page/vendor/uplot/uPlot.esm.js").then(it => void (window.plots = it.default.sync("charts").plots))`);
+
   await t.test("charts start with the last hour, and have a time axis", async () => {
     await page.click("Nodes");
     await tab.until(`document.querySelector("#when").textContent === "the last 60 minutes"`);
@@ -315,16 +317,17 @@ test("user interactions", async t => {
     await page.click("5 min");
     await page.doesNotList("not_authorized");
     assert.equal(await tab.value(`document.querySelector("#when").textContent`), "the last 5 minutes");
-    await tab.until(`document.querySelectorAll("figure.wide .time").length >= 3`);
-    assert.match(await tab.value(`document.querySelector("figure.wide .time").textContent`), /^\d\d:\d\d(:\d0)?$/);
+    await tab.until(`plots[0].scales.x.max - plots[0].scales.x.min <= 300000`);
+    const labels = await tab.value(`plots[0].axes[0]._values`);
+    assert.ok(labels.length >= 3, labels.join());
+    assert.match(labels[0], /^\d\d:\d\d(:\d[05])?$/);
   });
 
   await t.test("new samples of a chart have the interval of the earlier samples", async () => {
-    const line = `document.querySelector("figure.wide > svg .l0").getAttribute("d")`;
-    const path = await tab.until(`${line} !== ${JSON.stringify(await tab.value(line))} && ${line}`);
-    const positions = [...path.matchAll(/[ML]([\d.]+)/g)].map(match => Number(match[1]));
-    const steps = positions.slice(1).map((x, i) => x - positions[i]);
-    assert.ok(steps.length > 10 && Math.max(...steps) - Math.min(...steps) < 1, steps.join());
+    const end = "plots[0].data[0].at(-1)";
+    const times = await tab.until(`${end} !== ${await tab.value(end)} && plots[0].data[0]`);
+    const steps = times.slice(1).map((time, i) => time - times[i]);
+    assert.ok(steps.length > 10 && Math.max(...steps) - Math.min(...steps) < 400, steps.join());
   });
 
   await t.test("a full CPU bar is one core", async () => {

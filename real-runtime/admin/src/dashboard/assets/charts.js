@@ -1,17 +1,15 @@
 // Throughput and latency over the last hour.
 
-import { draw, make, setText } from "./dom.js";
+import { make, setText } from "./dom.js";
 import { showDrops } from "./drops.js";
-import { date, latency, mark, rate, time } from "./numbers.js";
+import { latency, mark, rate, time } from "./numbers.js";
+import { colour } from "./timeplot.js";
 import { choice } from "./toolbar.js";
+import uPlot from "./vendor/uplot/uPlot.esm.js";
 
-const HEIGHT = 130; // pixels
-const AXIS = 14; // pixels below the plot, for the time labels
-const TICK_SPACING_MIN = 64; // pixels
-const TICK_STEPS_S = [10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 10800, 21600];
+const HEIGHT = 148; // pixels
 const GAP_INTERVALS = 2.5; // samples that are further apart are not joined
-const DAY_S = 86400;
-const GUTTER = 42; // pixels reserved for the axis labels
+const COLOURS = ["blue", "purple", "ink", "bad"];
 const FLOOR_US = 100; // the lower end of a latency axis
 const TOP_US = 1e6; // the minimum upper end of a latency axis
 
@@ -60,24 +58,16 @@ export class Charts {
     this.all = [];
     this.when = when; // the element that displays the selected time range
     this.samples = [];
-    this.pointed = null; // the time under the pointer
+    this.rows = []; // the samples, and a row with only a time for each gap
     this.charts = CHARTS.map(chart => {
       const values = chart.lines.map(() => make("span", { class: "value" }));
       const legend = chart.lines.map(([name], i) =>
-        make("span", { class: "key" }, swatch(i), `${name} `, values[i]),
+        make("span", { class: `key l${i}` }, `${name} `, values[i]),
       );
-      const svg = draw("svg", {
-        height: HEIGHT + AXIS,
-        role: "img",
-        "aria-label": `${chart.name} over time`,
-      });
-      svg.addEventListener("pointermove", event =>
-        this.point((event.offsetX - GUTTER) / (svg.clientWidth - GUTTER)),
-      );
-      svg.addEventListener("pointerleave", () => this.point(null));
+      const frame = make("div", { class: "frame", role: "img", "aria-label": `${chart.name} over time` });
       const attributes = { class: chart.wide ? "wide" : null, title: chart.title };
-      container.append(make("figure", attributes, make("figcaption", make("b", chart.name), ...legend), svg));
-      return { ...chart, values, svg };
+      container.append(make("figure", attributes, make("figcaption", make("b", chart.name), ...legend), frame));
+      return { ...chart, values, frame, plot: null };
     });
     this.drops = make("div", { id: "drops", hidden: true });
     container.firstChild.after(this.drops);
@@ -87,14 +77,12 @@ export class Charts {
   show(samples) {
     this.all = samples;
     this.samples = samples.filter(sample => samples.at(-1).time - sample.time <= this.spanMax);
+    this.rows = this.samples.flatMap((sample, i) => {
+      const isAfterGap = sample.time - this.samples[i - 1]?.time > sample.intervalMs * GAP_INTERVALS;
+      return isAfterGap ? [{ time: sample.time - sample.intervalMs, isGap: true }, sample] : [sample];
+    });
     this.container.dataset.since = this.samples[0]?.time;
     showDrops(this.drops, this.samples);
-    this.draw();
-  }
-
-  /** Selects the sample at this fraction of the chart's width. `null` clears the selection. */
-  point(part) {
-    this.pointed = part === null ? null : this.end() - (1 - Math.max(part, 0)) * this.span();
     this.draw();
   }
 
@@ -108,87 +96,80 @@ export class Charts {
 
   draw() {
     if (!this.container.clientWidth) return; // another view is selected
-    const near = (a, b) => (Math.abs(a.time - this.pointed) < Math.abs(b.time - this.pointed) ? a : b);
-    const chosen = this.pointed !== null && this.samples.length ? this.samples.reduce(near) : null;
+    for (const chart of this.charts) {
+      const size = { width: chart.frame.clientWidth, height: HEIGHT };
+      const data = [this.rows.map(row => row.time), ...chart.lines.map(([, read]) => this.column(chart, read))];
+      chart.plot ??= new uPlot({ ...this.options(chart), ...size }, data, chart.frame);
+      if (chart.plot.width !== size.width) chart.plot.setSize(size);
+      chart.plot.setData(data);
+      this.showValues(chart);
+    }
+  }
+
+  column({ isLatency }, read) {
+    const hasAny = this.samples.some(read); // an all-zero line would only cover the axis
+    const values = this.rows.map(row => (hasAny && !row.isGap ? read(row) : null));
+    return values.map(value => (isLatency && value !== null ? Math.max(value, FLOOR_US) : value));
+  }
+
+  /** Shows the values of the sample under the pointer, or else those of the latest. */
+  showValues({ plot, lines, values, show }) {
+    const chosen = this.rows[plot?.cursor.idx];
     const minutes = Math.round(this.span() / 60000);
     setText(
       this.when,
       chosen ? `at ${time(chosen.time)}` : minutes > 1 ? `the last ${minutes} minutes` : "the last minute",
     );
-    for (const chart of this.charts) this.drawOne(chart, chosen);
+    const row = chosen ?? this.rows.at(-1);
+    lines.forEach(([, read], i) => setText(values[i], show(row && !row.isGap ? (read(row) ?? NaN) : NaN)));
   }
 
-  drawOne({ svg, lines, values, show, scale, isLatency }, chosen) {
-    const width = svg.clientWidth || 300;
-    const x = time => (width - ((width - GUTTER) * (this.end() - time)) / this.span()).toFixed(1);
-    const most = Math.max(
-      ...this.samples.flatMap(sample => lines.map(([, read]) => read(sample) ?? 0)),
-      isLatency ? TOP_US : 1,
-    );
-    const { y, grid } = isLatency ? logarithmic(most) : linear(most);
-    const rules = grid.map(value => draw("path", { d: `M${GUTTER} ${y(value)}H${width}`, class: "grid" }));
-    const labels = grid.map(value => draw("text", { x: GUTTER - 5, y: +y(value) + 3 }, scale(value)));
-    const paths = lines.map(([, read], i) => {
-      const hasAny = this.samples.some(read); // an all-zero line would only cover the axis
-      const points = this.samples.map(m => ({
-        time: m.time,
-        gapMs: m.intervalMs * GAP_INTERVALS,
-        x: x(m.time),
-        y: read(m) === null ? null : y(read(m)),
-      }));
-      return draw("path", { d: hasAny ? path(points) : "", class: `line l${i}` });
-    });
-    const cursor = chosen ? [draw("path", { d: `M${x(chosen.time)} 0V${HEIGHT}`, class: "cursor" })] : [];
-    svg.replaceChildren(...rules, ...paths, ...labels, ...timeAxis(this.end(), this.span(), width, HEIGHT, x), ...cursor);
-    lines.forEach(([, read], i) =>
-      setText(values[i], this.samples.length ? show(read(chosen ?? this.samples.at(-1)) ?? NaN) : "–"),
-    );
+  options(chart) {
+    const rule = { stroke: () => colour("rule"), width: 1 };
+    const axis = { font: "10px system-ui, sans-serif", stroke: () => colour("soft"), ticks: { ...rule, size: 4 }, gap: 2 };
+    const timeLabels = (_, times, _axis, _space, step) => times.map(at => time(at).slice(0, step < 60000 ? 8 : 5));
+    const series = chart.lines.map((_, i) => ({
+      stroke: () => colour(COLOURS[i]),
+      width: chart.wide && i === 1 ? 2.5 : 1.5,
+      pxAlign: 0,
+      dash: chart.wide && i === 1 ? [3 * uPlot.pxRatio, 3 * uPlot.pxRatio] : [],
+      points: { show: false, filter: isolatedPoints, size: 3, width: 0, fill: () => colour(COLOURS[i]) },
+    }));
+    return {
+      ms: 1,
+      padding: [8, 20, 0, 0],
+      legend: { show: false },
+      cursor: { y: false, points: { show: false }, drag: { x: false }, sync: { key: "charts" } },
+      scales: {
+        x: { range: () => [this.end() - this.span(), this.end()] },
+        y: chart.isLatency
+          ? { distr: 3, range: (_, _least, most) => [FLOOR_US, 10 ** Math.ceil(Math.log10(Math.max(most, TOP_US)))] }
+          : { range: (_, _least, most) => [0, uPlot.rangeNum(0, Math.max(most, 1), 0.1, true)[1]] },
+      },
+      axes: [
+        { ...axis, grid: { show: false }, size: 20, space: 64, values: timeLabels },
+        {
+          ...axis,
+          grid: rule,
+          size: 44,
+          values: (_, marks) => marks.map(value => chart.scale(value)),
+          ...(chart.isLatency && { splits: everyOtherDecade, filter: (_, marks) => marks }),
+        },
+      ],
+      series: [{}, ...series],
+      hooks: { setCursor: [() => this.showValues(chart)] },
+    };
   }
 }
 
-const swatch = i =>
-  draw(
-    "svg",
-    { width: 12, height: 8, "aria-hidden": "true" },
-    draw("path", { d: "M0 4H12", class: `line l${i}` }),
-  );
-
-/** The ticks and labels of a time axis that ends at `end`. `x` maps a time to its position. */
-function timeAxis(end, span, width, height, x) {
-  const secondsMin = (TICK_SPACING_MIN * span) / 1000 / Math.max(width - x(end - span), 1);
-  const step = (TICK_STEPS_S.find(seconds => seconds >= secondsMin) ?? Math.ceil(secondsMin / DAY_S) * DAY_S) * 1000;
-  const parts = [];
-  for (let at = Math.ceil((end - span) / step) * step; end && at <= end; at += step) {
-    const label = step < 60000 ? time(at) : step < DAY_S * 1000 ? time(at).slice(0, -3) : date(at);
-    parts.push(draw("path", { d: `M${x(at)} ${height - 5}v5`, class: "tick" }));
-    // A label that is centred on the right edge would be clipped.
-    if (width - x(at) >= label.length * 3)
-      parts.push(draw("text", { x: x(at), y: height + AXIS - 3, class: "time" }, label));
-  }
-  return parts;
+function everyOtherDecade(_plot, _axis, least, most) {
+  const marks = [];
+  for (let value = least; value <= most; value *= 100) marks.push(value);
+  return marks;
 }
 
-function linear(most) {
-  const step = 10 ** Math.floor(Math.log10(most));
-  const top = [1, 2, 5, 10].map(n => n * step).find(n => n >= most);
-  return { y: value => (HEIGHT - 5 - (value / top) * (HEIGHT - 14)).toFixed(1), grid: [0, top / 2, top] };
-}
-
-function logarithmic(most) {
-  const decades = Math.ceil(Math.log10(most / FLOOR_US) - 1e-9);
-  const y = value =>
-    (HEIGHT - 5 - (Math.max(Math.log10(value / FLOOR_US), 0) / decades) * (HEIGHT - 14)).toFixed(1);
-  const grid = Array.from({ length: decades + 1 }, (_, i) => FLOOR_US * 10 ** i);
-  return { y, grid: grid.filter((_, i) => i % 2 === 0 || decades < 3) };
-}
-
-/** The SVG path through `points`, broken where data is missing. An isolated point is drawn as a dot. */
-function path(points) {
-  let last = -Infinity;
-  let d = "";
-  for (const { time, gapMs, x, y } of points) {
-    if (y !== null) d += time - last > gapMs ? `M${x} ${y}h0` : `L${x} ${y}`;
-    last = y === null ? -Infinity : time;
-  }
-  return d;
+/** The indexes of the values without a neighbour, which no line would show. */
+function isolatedPoints({ data }, series) {
+  const has = i => Number.isFinite(data[series][i]);
+  return [...data[0].keys()].filter(i => has(i) && !has(i - 1) && !has(i + 1));
 }

@@ -37,7 +37,7 @@ const IGNORED_EVENTS = Object.fromEntries(
 );
 
 /** @param {string} name a custom property of the style sheet, whose value has the form `#rrggbb` */
-const colour = name => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
+export const colour = name => getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 
 /** @type {Set<TimePlot>} the plots that have a chart */
 const drawn = new Set();
