@@ -219,7 +219,7 @@ fn files_of_released_versions_merge_with_a_caveat() {
         sandbox.expect("chaos merge copy 2.json", 2, &["copy is damaged"]);
     }
     sandbox.edit("2.json", |value| value["situations"]["added later"] = 0.into());
-    sandbox.expect("chaos merge 1.json 2.json", 0, &["list different situations"]);
+    sandbox.expect("chaos merge 1.json 2.json", 0, &["list different coverage points"]);
 
     for seeds in ["1", "2"] {
         sandbox.expect(&format!("chaos run {FAILING} --seeds {seeds} --json {seeds}"), 1, &[]);

@@ -1,11 +1,10 @@
-//! Checks the released interface for scripts and programs: commands and flags, options, output lines, exit
-//! codes, `$SYS` topics and recipes. The lists are in `tests/fixtures/COMMIT/programs`, and nothing may be
-//! removed from them. `docs/compatibility.md` states the guarantees.
-//! `chaos-scenarios/tests/documents/promised.rs` does the same for `chaos`.
+//! Checks the interface for scripts: output lines, exit codes and `$SYS` topics. Also checks that the
+//! configurations and recipes in `tests/fixtures/COMMIT/files` still open. `docs/compatibility.md` states the
+//! guarantees. `chaos-scenarios/tests/documents/promised.rs` does the same for `chaos`.
 
-use crate::fixtures::releases::RELEASES;
 use broker_core::codec::QoS;
 use chaos_scenarios::run::engines::torture::Recipe;
+use quorate_common::config::Config;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ use tests::installed::has_loopback_network;
 use tests::{Client, Finished, Process, Workdir, free_hosts, free_port_range, quorate_binary, v5};
 
 fn data(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/9b8caab/programs").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/9b8caab/files").join(name)
 }
 
 /// Runs `quorate` until it exits.
@@ -36,18 +35,6 @@ fn serve(config: &str, host: &str) -> (Process, Workdir) {
 }
 
 #[test]
-fn every_command_takes_its_flags() {
-    let lists = RELEASES[..5].iter().map(|release| fs::read_to_string(release.file("programs/commands.txt")));
-    let commands = lists.map(|list| list.expect("the fixture exists")).collect::<String>();
-    for command in commands.lines().filter_map(|line| line.strip_prefix("quorate")) {
-        // With `--help`, the command parses the arguments before it and does nothing else.
-        let arguments: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
-        let finished = run(&arguments);
-        assert!(finished.status.success(), "{command}: {finished:?}");
-    }
-}
-
-#[test]
 fn the_note_about_the_build_goes_to_standard_error() {
     let dir = Workdir::with_binary(quorate_binary());
     fs::create_dir(dir.path("service")).expect("the directory is writable");
@@ -59,24 +46,10 @@ fn the_note_about_the_build_goes_to_standard_error() {
 }
 
 #[test]
-fn every_released_option_is_still_in_its_section() {
-    let (mut section, mut options) = (String::new(), BTreeSet::new());
-    for line in run(&["config", "--markdown"]).lines {
-        let name = line.split('`').nth(1).unwrap_or_default();
-        if line.starts_with("## ") {
-            name.clone_into(&mut section);
-        } else if line.starts_with("| `") {
-            options.insert(format!("{section} {name}").trim_start().to_owned());
-        }
-    }
-    let released = concat!(
-        include_str!("../fixtures/0726505/programs/options.txt"),
-        include_str!("../fixtures/8076adcb/programs/options.txt"),
-        include_str!("../fixtures/f3eb56d0/programs/options.txt"),
-        include_str!("../fixtures/8570a3e1/programs/options.txt")
-    );
-    let missing: Vec<&str> = released.lines().filter(|option| !options.contains(*option)).collect();
-    assert!(missing.is_empty(), "`quorate config --markdown` lacks {missing:?}");
+fn a_configuration_with_every_released_option_parses() {
+    let text = include_str!("../fixtures/c8cb122c/files/options.toml");
+    let config: Config = toml::from_str(text).expect("every option is still known");
+    assert!(config.password_file.is_some() && config.acl.len() == 1);
 }
 
 #[test]

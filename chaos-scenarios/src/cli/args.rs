@@ -98,7 +98,7 @@ impl EngineArgs {
 #[derive(Args)]
 pub(crate) struct SeededBugArg {
     /// Enable this seeded bug in every node; `none` disables the one that a file names
-    #[arg(long = "seeded-bug", alias = "mistake", value_parser = one_of(SeededBug::ALL, SeededBug::name))]
+    #[arg(long = "seeded-bug", value_parser = one_of(SeededBug::ALL, SeededBug::name))]
     pub(crate) bug: Option<SeededBug>,
 }
 

@@ -128,7 +128,7 @@ fn describe(topic: Option<Topic>, entry: &Value) -> String {
     let field = |key: &str| plain(&entry[key]);
     let (number, name, kind) = (field("number"), field("name"), field("kind"));
     let (heading, items) = match topic {
-        // Without a topic, list the scenarios in the format of earlier releases.
+        // Without a topic, each scenario takes one line.
         None => (format!("{name:24} {} ({})", field("failure"), field("origin")), vec![]),
         Some(Topic::Scenarios) => (format!("{name} ({})", field("origin")), vec![field("failure")]),
         Some(Topic::Invariants) => {

@@ -18,7 +18,7 @@ pub(crate) struct OutputArgs {
     /// Also write the summary to FILE as JUnit XML
     #[arg(long, value_name = "FILE")]
     junit: Option<String>,
-    /// Print the tables of situations, faults and latency bounds even for a single scenario
+    /// Print the tables of coverage points, faults and latency bounds even for a single scenario
     #[arg(long)]
     verbose: bool,
     /// Also print the coverage of faults and packet types, and each invariant's judged cases

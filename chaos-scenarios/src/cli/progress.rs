@@ -98,7 +98,7 @@ impl Progress {
 
     fn status(&self) -> String {
         format!(
-            "{} failed; {} situations; no new coverage in the last {} runs",
+            "{} failed; {} coverage points; no new coverage in the last {} runs",
             self.failed,
             self.situations.len(),
             self.runs_without_new_coverage

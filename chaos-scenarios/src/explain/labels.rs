@@ -1,7 +1,6 @@
 //! The words that reports print for faults, protocol phases and coverage points.
 //!
-//! The internal names are keys in result files and in the public API, so they cannot change once released.
-//! This module maps the unclear ones to better labels.
+//! The internal names are keys in stored result files. This module maps the unclear ones to better labels.
 
 const LABELS: [(&str, &str); 19] = [
     // Faults
@@ -56,7 +55,7 @@ mod tests {
         names.extend(situations::names());
         names.extend(situations::names_of_cluster());
         for (name, _) in LABELS {
-            assert!(names.contains(&name), "no fault, phase or situation is named {name:?}");
+            assert!(names.contains(&name), "no fault, phase or coverage point is named {name:?}");
         }
     }
 }

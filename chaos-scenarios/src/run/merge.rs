@@ -1,11 +1,12 @@
 //! Verifies that result files are the parts of one campaign, and combines them.
 
 use crate::run::campaign::Summary;
-use crate::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, shell_word};
+use crate::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY};
 use crate::run::campaign::result_file::{Provenance, ResultFile};
 use crate::run::engines::Engine;
 use crate::run::report::{Origin, unverified_note};
 use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::escape::shell_word;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -255,7 +256,7 @@ fn verify_without_manifests(files: &[Named<Summary>]) -> Result<Vec<String>, Str
     if let Some((other, _)) = files.iter().find(|(_, summary)| situations(summary) != situations(files[0].1))
     {
         notes.push(format!(
-            "warning: {} and {other} list different situations. Their builds or scenarios differ",
+            "warning: {} and {other} list different coverage points. Their builds or scenarios differ",
             files[0].0
         ));
     }

@@ -170,7 +170,7 @@ pub fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
     for (name, (runs, failed)) in &summary.stories {
         let _ = writeln!(text, "| `{name}` | {runs} | {failed} |");
     }
-    let _ = writeln!(text, "\n| situation | runs that reached it |\n|---|---:|");
+    let _ = writeln!(text, "\n| coverage point | runs that reached it |\n|---|---:|");
     for (name, runs) in &summary.situations {
         let _ = writeln!(text, "| {} | {runs} |", label(name));
     }
@@ -225,8 +225,8 @@ pub fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> String {
         summary.faults.iter().map(|(name, times)| format!("{times} {}", label(name))).collect();
     let reached = summary.situations.values().filter(|runs| **runs > 0).count();
     let mut text = format!(
-        "scenario: {}\nfaults: {}\n{}\nsimulated: {} ms\nsituations reached: {reached}; --verbose lists \
-         them\n",
+        "scenario: {}\nfaults: {}\n{}\nsimulated: {} ms\ncoverage points reached: {reached}; \
+         --verbose lists them\n",
         names.concat(),
         if faults.is_empty() { "none".to_owned() } else { faults.join(", ") },
         checked(summary),
@@ -259,7 +259,7 @@ fn all_tables(engine: Engine, summary: &Summary, bug_option: &str, lists_all_pai
     for (name, (seeds, failed)) in &summary.stories {
         let _ = writeln!(text, "{name:<26}{seeds:>8}{failed:>8}");
     }
-    let _ = writeln!(text, "\n{:<60}{:>8}", "situation", "seeds");
+    let _ = writeln!(text, "\n{:<60}{:>8}", "coverage point", "seeds");
     let has_minimums = engine == Engine::Des && summary.stories.len() > 1 && summary.seeds >= 1_000;
     let rare = if has_minimums { summary.below_minimum() } else { Default::default() };
     for (name, count) in &summary.situations {

@@ -38,6 +38,7 @@ pub struct Setting {
     /// Which node a client connects to.
     pub choice: Choice,
     /// The fault that is injected in the middle of the run.
+    #[serde(rename = "fault", alias = "trouble")]
     pub trouble: FaultClass,
 }
 

@@ -45,7 +45,6 @@ pub(crate) struct Options {
 #[derive(Subcommand)]
 enum Action {
     /// Show the filters, the copies and the gaps; this is the default
-    #[command(alias = "list")]
     Status,
     /// Archive the topics of a filter, or change how long their readings are kept
     Add {

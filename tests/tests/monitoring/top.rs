@@ -7,18 +7,22 @@ use tests::http::MockServer;
 use tests::installed::report_skipped;
 use tests::{Workdir, poll_until, quorate_binary, send_signal};
 
-/// The responses of a released node, which lacks `/api/v1`.
+/// The responses of a node with one client and one session.
 fn answer(path: &str) -> (u16, String) {
     let body = match path.split('?').next() {
-        Some("/api/cluster") => {
+        Some("/api/v1/cluster") => {
             r#"{"cluster": "lab", "nodes": [{"node": 1, "state": "up", "report": {"connections": 1}}],
                 "shards": [{"has_quorum": true}]}"#
         }
-        Some("/api/clients") => r#"{"total": 1, "clients": [{"client": "\u001b[2Jlamp", "node": 1}]}"#,
-        Some("/api/sessions") if path.ends_with("search=a%20b") => {
-            r#"{"total": 1, "sessions": [{"client": "found", "messages": 17}]}"#
+        Some("/api/v1/clients") => {
+            r#"{"total": 1, "is_complete": true, "items": [{"client": "\u001b[2Jlamp", "node": 1}]}"#
         }
-        Some("/api/sessions") => r#"{"total": 1, "sessions": [{"client": "logger", "messages": 17}]}"#,
+        Some("/api/v1/sessions") if path.ends_with("search=a+b") => {
+            r#"{"total": 1, "is_complete": true, "items": [{"client": "found", "messages": 17}]}"#
+        }
+        Some("/api/v1/sessions") => {
+            r#"{"total": 1, "is_complete": true, "items": [{"client": "logger", "messages": 17}]}"#
+        }
         _ => return (400, String::new()),
     };
     (200, body.to_owned())

@@ -42,7 +42,7 @@ pub(crate) struct RunArgs {
     /// Stop at the first failing seed; known regression seeds are skipped
     #[arg(long, help_heading = "Size")]
     pub(super) until_failure: bool,
-    /// Continue until N more runs add no coverage of situations, packets or fault phases
+    /// Continue until N more runs reach no new coverage point, packet or fault phase
     #[arg(long, value_name = "N", conflicts_with = "pieces", help_heading = "Size")]
     pub(super) until_plateau: Option<u64>,
     /// Run one of N equal parts; `chaos merge` combines their --json files

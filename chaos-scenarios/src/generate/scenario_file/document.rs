@@ -39,7 +39,7 @@ impl Document {
         fields.visit("name", &mut scenario.name, true, &Text::Name);
         fields.optional("seed", &mut scenario.seed, 0, &COUNT);
         let bugs = SeededBug::ALL.map(|bug| (bug.name(), bug));
-        // Files of released versions use the key `mistake`.
+        // Older files use the key `mistake`.
         let key = if fields.contains("mistake") { "mistake" } else { "seeded_bug" };
         fields.optional(key, &mut self.mistake, SeededBug::None, &Choice(&bugs));
         let (nodes, architecture) = topology::visit_cluster(fields, scenario);

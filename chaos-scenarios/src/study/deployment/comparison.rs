@@ -38,7 +38,7 @@ pub(super) struct Entry {
     /// The number of machines. Result files of released versions lack this field and the next two.
     #[serde(default)]
     pub(super) nodes: Option<u32>,
-    #[serde(default)]
+    #[serde(default, rename = "fault", alias = "trouble")]
     pub(super) trouble: Option<FaultClass>,
     /// The one-way latency between sites.
     #[serde(default)]

@@ -59,7 +59,7 @@ struct File {
     #[serde(default)]
     apart_ms: u64,
     seconds: u64,
-    #[serde(default, alias = "fault")]
+    #[serde(default, rename = "fault", alias = "trouble")]
     trouble: Option<FaultClass>,
     clients: Vec<Group>,
     #[serde(default)]
@@ -171,7 +171,7 @@ pub enum Session {
     #[default]
     Usual,
     /// Persistent: messages are queued while the client is offline.
-    #[serde(alias = "durable")]
+    #[serde(rename = "durable", alias = "kept")]
     Kept,
     /// The session ends with the connection.
     Clean,

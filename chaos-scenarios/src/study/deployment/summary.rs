@@ -86,7 +86,7 @@ impl Summary {
             legend += "\nThe other rows are the verdict's candidates: the run that missed a target, or \
                        the worst of all runs.\n\
                        Their faults hit a subscriber's node, so they can be worse than as described.\n\
-                       In their names, \"kept\" means durable sessions, and a time is a shorter keep-alive.";
+                       Their names say if sessions are durable, and a time is a shorter keep-alive.";
         }
         Summary { heading: first.estimated.row.case(), rows, legend, verdict: first.verdict.clone() }
     }

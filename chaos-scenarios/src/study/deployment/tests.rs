@@ -39,6 +39,14 @@ fn run(text: &str, name: &str) -> Row {
 }
 
 #[test]
+fn a_file_with_the_former_keys_is_the_same_deployment() {
+    let parse = |fault, session| {
+        Deployment::parse(&format!("{fault} = 'crash'\n{SMALL}\nsession = '{session}'")).expect("it is valid")
+    };
+    assert_eq!(parse("trouble", "kept"), parse("fault", "durable"));
+}
+
+#[test]
 fn every_message_reaches_all_subscribers() {
     for name in ["centralized", "ownership", "routes"] {
         let Row { clients, figures, .. } = run(&with_late_sensors(), name);
@@ -69,7 +77,7 @@ fn short_runs_publish_at_the_described_rate() {
 #[test]
 fn clients_of_a_node_that_loses_power_find_another_one() {
     let faulty_node = SMALL
-        .replace("seconds = 20", "seconds = 60\ntrouble = \"crash\"")
+        .replace("seconds = 20", "seconds = 60\nfault = \"crash\"")
         .replace("every_s = 2", "every_s = 2\nkeep_alive_s = 2");
     let Row { figures, .. } = run(&faulty_node, "ownership");
     assert_eq!(figures.lost, 0, "{figures:?}");
@@ -100,7 +108,7 @@ fn a_wrong_file_is_refused_with_a_reason() {
     let wrong = [
         ("seconds = 20", "seconds = 0", "seconds = 0 is not between 1 and 3600"),
         ("nodes = 3", "nodes = 3\ncolour = 1", "unknown field `colour`"),
-        ("nodes = 3", "trouble = \"flood\"\nnodes = 3", "unknown variant `flood`"),
+        ("nodes = 3", "fault = \"flood\"\nnodes = 3", "unknown variant `flood`"),
         ("nodes = 3", "nodes = 3\ntargets.loss = 1", "unknown field `loss`"),
         ("nodes = 3", "nodes = 3\ntargets.loss_percent = 101", "in [targets], loss_percent = 101 is not"),
         ("nodes = 3", "nodes = 3\ntargets.delay_s = nan", "delay_s = NaN is not above 0"),
@@ -164,13 +172,13 @@ fn copies_for_several_members_of_a_shared_subscription_are_duplicates() {
 #[test]
 fn readings_after_the_loss_of_the_only_node_are_never_accepted() {
     // The node is lost after 40 % of the run. At this rate, the buffers of the clients overflow.
-    let means = means(&with("trouble = 'node-lost'").replace("every_s = 2", "every_s = 0.1"), "centralized");
+    let means = means(&with("fault = 'node-lost'").replace("every_s = 2", "every_s = 0.1"), "centralized");
     assert!((60.0..66.0).contains(&means[&Metric::UnacceptedPercent]), "{means:?}");
 }
 
 #[test]
 fn qos_0_loss_is_not_acknowledged_loss() {
-    let text = with("trouble = 'node-lost'")
+    let text = with("fault = 'node-lost'")
         .replace("name = \"store\"", "name = \"store\"\nqos = 0")
         .replace("name = \"worker\"\ncount = 3", "name = \"worker\"\ncount = 1");
     let means = means(&text, "ownership");
@@ -179,7 +187,7 @@ fn qos_0_loss_is_not_acknowledged_loss() {
 
 #[test]
 fn a_site_that_is_cut_off_keeps_working_only_with_its_own_cluster() {
-    let text = with("trouble = 'site-cut'\napart_ms = 40").replace("count = 2\n", "count = 3\n");
+    let text = with("fault = 'site-cut'\napart_ms = 40").replace("count = 2\n", "count = 3\n");
     let [bridged, stretched] = ["bridged", "ownership"].map(|name| means(&text, name));
     assert!(bridged[&Metric::LocalP99Ms] < 20.0 && bridged[&Metric::P99Ms] > 3_000.0, "{bridged:?}");
     assert!(
@@ -222,6 +230,9 @@ fn result_files_are_compatible_with_the_released_rows() {
     let json = request.run(&mut |_, _| {}).and_then(|comparison| comparison.to_json()).expect("the runs end");
     let rows: Vec<Row> = serde_json::from_str(&json).expect("released programs read the file");
     assert_eq!(rows, [run(SMALL, "centralized")]);
+    let with_former_key = json.replace(r#""fault":null"#, r#""trouble":"crash""#);
+    let stored: Comparison = serde_json::from_str(&with_former_key).expect("the file is valid");
+    assert!(stored.to_json().expect("it serializes").contains(r#""fault":"crash""#));
     let [new, old] = [json, serde_json::to_string(&rows).expect("rows serialize")]
         .map(|json| serde_json::from_str::<Comparison>(&json).expect("the file is valid"));
     assert_eq!((new.verdicts().len(), old.verdicts().len(), old.tables().len()), (1, 0, 8));

@@ -103,26 +103,26 @@ fn skew_concentrates_the_clients_on_the_first_topics() {
 
 #[test]
 fn only_the_named_site_is_cut_off() {
-    let axes = ["trouble=site-cut", "hub=far", "architecture=routes,centralized", "trouble_site=far,b"];
+    let axes = ["fault=site-cut", "hub=far", "architecture=routes,centralized", "fault_site=far,b"];
     let outages = from_a_to_b(&axes, Metric::OutageMs);
     assert!(outages[0] < 100.0 && outages[1..].iter().all(|ms| *ms > 1_000.0), "{outages:?}");
     let uniform =
-        format!("architecture = 'routes'\nseconds = 6\nnodes = 3\ntrouble = 'site-cut'\nhub = 1\n{PAIRS}");
-    let axes = ["clients.sensor.site=2", "clients.reader.site=3", "trouble_site=1,2,3"];
+        format!("architecture = 'routes'\nseconds = 6\nnodes = 3\nfault = 'site-cut'\nhub = 1\n{PAIRS}");
+    let axes = ["clients.sensor.site=2", "clients.reader.site=3", "fault_site=1,2,3"];
     let outages = measured(&uniform, &axes, Metric::OutageMs);
     assert!(outages[0] < 100.0 && outages[1..].iter().all(|ms| *ms > 1_000.0), "{outages:?}");
 }
 
 #[test]
-fn the_keys_of_the_manual_are_aliases_of_the_released_keys() {
+fn a_site_file_with_the_former_keys_gives_the_same_runs() {
     let outages = |keys: &str, axes: &[&str]| {
         measured(&format!("{keys}\n{}", file()), &[&FROM_A_TO_B, axes].concat(), Metric::OutageMs)
     };
-    let released = outages("trouble = 'site-cut'", &["trouble_site=far,b", "clients.sensor.session=kept"]);
-    assert!(released[0] < 100.0 && released[1] > 1_000.0, "{released:?}");
+    let former = outages("trouble = 'site-cut'", &["trouble_site=far,b", "clients.sensor.session=kept"]);
+    assert!(former[0] < 100.0 && former[1] > 1_000.0, "{former:?}");
     let axes = ["fault=site-cut", "fault_site=far,b", "clients.sensor.session=durable"];
-    assert_eq!(outages("trouble = 'none'", &axes), released);
-    assert_eq!(outages("fault = 'site-cut'\nfault_site = 'b'", &axes[2..]), released[1..]);
+    assert_eq!(outages("trouble = 'none'", &axes), former);
+    assert_eq!(outages("fault = 'site-cut'\nfault_site = 'b'", &axes[2..]), former[1..]);
     let both = format!("fault = 'crash'\ntrouble = 'crash'\n{}", file());
     let error = super::Plan::default().add("lab.toml".as_ref(), &both, &[], calibrated_costs()).unwrap_err();
     assert!(error.contains("are the same setting"), "{error}");

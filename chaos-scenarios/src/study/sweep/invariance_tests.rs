@@ -36,7 +36,7 @@ impl File {
         let has_fault = index % 2 == 1;
         let trouble = if has_fault { *rng.pick(&["node-lost", "crash", "site-cut"]) } else { "none" };
         File {
-            settings: format!("architecture = '{architecture}'\ntrouble = '{trouble}'\n"),
+            settings: format!("architecture = '{architecture}'\nfault = '{trouble}'\n"),
             has_fault,
             seconds: 6,
             names: ["a", "b", "c", "sensor", "logger", "lab"],

@@ -1,7 +1,7 @@
 //! Expands files and axes into points, all of which are validated before the first run.
 
 use super::axis::Axis;
-use super::point::Point;
+use super::point::{Point, is_site};
 use super::results::Results;
 use super::settings::has_key;
 use crate::input_file;
@@ -49,7 +49,10 @@ impl Plan {
         let in_file = |error: String| format!("{}: {}", path.display(), error.trim_end());
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let mut file = toml_depth::parse_table(text).map_err(|error| in_file(error.to_string()))?;
-        let axes = all_axes(&mut file, axes).map_err(in_file)?;
+        let mut axes = all_axes(&mut file, axes).map_err(in_file)?;
+        if is_site(&file) {
+            rename_former_keys(&mut file, &mut axes).map_err(in_file)?;
+        }
         let count = axes.iter().map(|axis| axis.values.len()).fold(1, usize::saturating_mul);
         if count > POINTS_MAX {
             return Err(in_file(format!("there are more than {POINTS_MAX} combinations; vary fewer values")));
@@ -84,6 +87,18 @@ impl Plan {
         let points = self.points.iter().map(|point| point.parameters.clone()).collect();
         Results { commit: commit.to_owned(), axes: self.axes.clone(), points, runs: Vec::new() }
     }
+}
+
+/// Gives the keys of an older site file their current names.
+fn rename_former_keys(file: &mut Table, axes: &mut [Axis]) -> Result<(), String> {
+    for (former, key) in [("trouble", "fault"), ("trouble_site", "fault_site")] {
+        let replaced = file.remove(former).and_then(|value| file.insert(key.to_owned(), value));
+        axes.iter_mut().filter(|axis| axis.key == former).for_each(|axis| key.clone_into(&mut axis.key));
+        if replaced.is_some() || axes.iter().filter(|axis| axis.key == key).count() > 1 {
+            return Err(format!("`{key}` and `{former}` are the same setting; remove `{former}`"));
+        }
+    }
+    Ok(())
 }
 
 /// `given`, followed by the other axes of the `[vary]` table, which is removed from `file`.

@@ -16,8 +16,6 @@ use toml::{Table, Value};
 
 /// Top-level keys that are no parameters: descriptions, scripts, and keys that a sweep does not use.
 const UNLISTED: [&str; 9] = ["about", "name", "targets", "seed", "step", "acl", "apart_ms", "sites", "links"];
-/// The keys of a site file that the manual teaches, each with the released key that it stands for.
-const ALIASES: [(&str, &str); 2] = [("fault", "trouble"), ("fault_site", "trouble_site")];
 const LOSS_METRICS: [Metric; 6] = [
     Metric::OutageMs,
     Metric::OngoingOutageMs,
@@ -46,7 +44,7 @@ pub(crate) struct Point {
 }
 
 /// Whether `file` is a site file, as opposed to a scenario file.
-fn is_site(file: &Table) -> bool {
+pub(super) fn is_site(file: &Table) -> bool {
     !file.contains_key("client") && (file.contains_key("clients") || file.contains_key("seconds"))
 }
 
@@ -175,16 +173,7 @@ impl Point {
 
 fn parse(path: &Path, file: &mut Table, values: &[(&str, &Value)]) -> Result<(Model, Settings), String> {
     let (is_site, mut clients) = (is_site(file), None);
-    let aliases = if is_site { &ALIASES[..] } else { &[] };
-    for &(alias, key) in aliases {
-        let is_varied = |name| values.iter().any(|(varied, _)| *varied == name);
-        let replaced = file.remove(alias).and_then(|value| file.insert(key.to_owned(), value));
-        if replaced.is_some() || is_varied(alias) && is_varied(key) {
-            return Err(format!("`{alias}` and `{key}` are the same setting; remove `{key}`"));
-        }
-    }
     for &(key, value) in values {
-        let key = aliases.iter().find(|(alias, _)| *alias == key).map_or(key, |(_, key)| key);
         match key.split('.').next().unwrap_or_default() {
             "seed" => return Err("select the seeds with --seed and --seeds".to_owned()),
             "targets" => return Err("only the verdict of --deployment uses [targets]".to_owned()),

@@ -116,9 +116,9 @@ impl Results {
 
     /// The number of nodes among which the seeds of a point choose the one that fails.
     fn fault_places(&self, point: usize) -> usize {
-        let is_open = self.value(point, "trouble_site").is_empty()
+        let is_open = self.value(point, "fault_site").is_empty()
             && !["", "none", "leader-crash", "rolling-restart", "site-cut"]
-                .contains(&self.value(point, "trouble"));
+                .contains(&self.value(point, "fault"));
         self.value(point, "machines").parse().ok().filter(|_| is_open).unwrap_or(0)
     }
 

@@ -51,7 +51,7 @@ async def main(quorate: str) -> None:
             "paho-c": [compiled],
             "mqtt-js": ["node", str(HERE / "sensor.mjs")],
         }
-        cases = list(itertools.product(programs, ("clean", "kept"), KEEP_ALIVES_S))
+        cases = list(itertools.product(programs, ("clean", "durable"), KEEP_ALIVES_S))
         delays = await log_delays(nodes.ports[1])
         inputs: list[asyncio.StreamWriter] = []
         proxies = [Failover(nodes.ports) for _ in cases]

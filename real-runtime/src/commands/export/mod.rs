@@ -36,7 +36,7 @@ pub(crate) struct Options {
     #[arg(value_name = "FILTER", value_parser = parse_filter)]
     filters: Vec<String>,
     /// Leave out the topics that match this filter, such as 'zigbee2mqtt/bridge/#'; may be repeated
-    #[arg(long, value_name = "FILTER", value_parser = parse_filter, alias = "exclude")]
+    #[arg(long, value_name = "FILTER", value_parser = parse_filter)]
     except: Vec<String>,
     /// Start at this time: an age such as 1d, today, yesterday, 2027-01-31 or 2027-01-31T08:00
     #[arg(long, value_name = "WHEN")]
@@ -46,10 +46,10 @@ pub(crate) struct Options {
     until: Option<String>,
     /// The zone of the output, --since and --until: local, a name such as Europe/Berlin, or +01:00 [default: UTC, but
     /// local for today and yesterday]
-    #[arg(long, value_name = "ZONE", alias = "timezone", allow_hyphen_values = true)]
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<String>,
     /// Add a column for each of these JSON fields, such as seq,battery.volts
-    #[arg(long, value_name = "NAMES", value_delimiter = ',', alias = "field")]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     fields: Vec<String>,
     /// Add a column for every JSON field in the exported messages
     #[arg(long, conflicts_with = "fields")]

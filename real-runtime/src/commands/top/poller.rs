@@ -1,6 +1,7 @@
 //! Polls the node's API on a thread separate from the UI thread.
 
 use super::state::{List, ListRequest, PollError, PollResult, View};
+use crate::commands::admin::api::with_query;
 use hyper::StatusCode;
 use quorate_admin::admin_api::client::Client;
 use quorate_admin::admin_api::failover::{CHOICE_TIMEOUT, Nodes};
@@ -53,50 +54,27 @@ pub(super) fn poll_node(
 
 /// Fetches the cluster status and the requested list once.
 pub(super) async fn fetch(client: &Client, request: &ListRequest) -> Result<(Cluster, List), PollError> {
-    let (cluster, has_v1) = match get(client, "/api/v1/cluster").await {
-        // Older versions lack `/api/v1`, and answer an unknown route below `/api` with 400.
-        Err(PollError::UnexpectedStatus { status: 400 | 404, .. }) => {
-            (get(client, "/api/cluster").await?, false)
-        }
-        result => (result?, true),
-    };
-    let search = percent_encode(&request.search);
-    let query = match request.view {
-        View::Clients => {
-            let sort = request.field.map(|field| format!("&sort={field}")).unwrap_or_default();
-            format!("clients?limit={ROWS_MAX}&search={search}{sort}")
-        }
-        View::Sessions => format!("sessions?limit={ROWS_MAX}&search={search}"),
-    };
-    if has_v1 && let Some(list) = fetch_v1(client, request.view, &query).await? {
-        return Ok((cluster, list));
-    }
-    let path = format!("/api/{query}");
+    let (cluster, path) = (get(client, "/api/v1/cluster").await?, list_path(request));
     let list = match request.view {
-        View::Clients => List::Clients(get(client, &path).await?),
-        View::Sessions => List::Sessions(get(client, &path).await?),
+        View::Clients => {
+            let v1::List { items, total, .. } = get(client, &path).await?;
+            List::Clients(Clients { total, clients: items })
+        }
+        View::Sessions => {
+            let v1::List { items, total, is_complete, .. } = get(client, &path).await?;
+            List::Sessions(Sessions { total, sessions: items, is_complete: Some(is_complete) })
+        }
     };
     Ok((cluster, list))
 }
 
-/// Fetches a list from `/api/v1`. Returns `None` if it is incomplete: during a rolling upgrade,
-/// only the unversioned routes cover the members that still run a released version.
-async fn fetch_v1(client: &Client, view: View, query: &str) -> Result<Option<List>, PollError> {
-    let path = format!("/api/v1/{query}");
-    Ok(match view {
-        View::Clients => {
-            let v1::List { items, total, is_complete, .. } = get(client, &path).await?;
-            is_complete.then_some(List::Clients(Clients { total, clients: items }))
-        }
-        View::Sessions => {
-            let v1::List { items, total, is_complete, .. } = get(client, &path).await?;
-            is_complete.then_some(List::Sessions(Sessions {
-                total,
-                sessions: items,
-                is_complete: Some(true),
-            }))
-        }
-    })
+fn list_path(request: &ListRequest) -> String {
+    let (route, sort) = match request.view {
+        View::Clients => ("clients", request.field),
+        View::Sessions => ("sessions", None),
+    };
+    let query = [("search", Some(request.search.as_str())), ("sort", sort)];
+    with_query(&format!("/api/v1/{route}?limit={ROWS_MAX}"), &query)
 }
 
 async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, PollError> {
@@ -113,22 +91,13 @@ async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Poll
     }
 }
 
-/// Percent-encodes `text` for a query string.
-fn percent_encode(text: &str) -> String {
-    text.bytes().fold(String::new(), |url, byte| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' => {
-            url + char::from(byte).encode_utf8(&mut [0])
-        }
-        _ => format!("{url}%{byte:02X}"),
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use super::percent_encode;
+    use super::{ListRequest, View, list_path};
 
     #[test]
     fn search_string_cannot_inject_query_parameters() {
-        assert_eq!(percent_encode("a-1&sort=x #é"), "a-1%26sort%3Dx%20%23%C3%A9");
+        let request = ListRequest { view: View::Clients, search: "a-1&sort=x #é".to_owned(), field: None };
+        assert_eq!(list_path(&request), "/api/v1/clients?limit=1000&search=a-1%26sort%3Dx+%23%C3%A9");
     }
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 use toml::{Table, Value};
 
 /// The top-level keys of a geography.
-pub(crate) const KEYS: [&str; 6] = ["sites", "links", "hub", "trouble_site", "locality", "warm_up"];
+pub(crate) const KEYS: [&str; 6] = ["sites", "links", "hub", "fault_site", "locality", "warm_up"];
 /// The keys of a geography in a `[[clients]]` table.
 pub(crate) const GROUP_KEYS: [&str; 5] = ["site", "locality", "move_every_s", "topics", "skew"];
 
@@ -164,9 +164,9 @@ impl Geography {
         let site = |key: &str| {
             keys.get(key).map(|value| self.site(value).map_err(|why| format!("`{key}`: {why}"))).transpose()
         };
-        (self.hub, self.trouble_site) = (site("hub")?, site("trouble_site")?);
+        (self.hub, self.trouble_site) = (site("hub")?, site("fault_site")?);
         let needs_node = !matches!(deployment.trouble, None | Some(FaultClass::None | FaultClass::SiteCut));
-        for (key, site) in [("hub", self.hub), ("trouble_site", self.trouble_site.filter(|_| needs_node))] {
+        for (key, site) in [("hub", self.hub), ("fault_site", self.trouble_site.filter(|_| needs_node))] {
             if let Some(Site { name, nodes: 0 }) = site.map(|site| &self.sites[site]) {
                 return Err(format!("`{key}` needs a site with a node, and {name:?} has none"));
             }

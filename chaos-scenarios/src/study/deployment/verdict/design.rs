@@ -92,12 +92,12 @@ impl Design {
         Some(replicas.into())
     }
 
-    /// The name of the design's row, such as `ownership, kept, 10 s`.
+    /// The name of the design's row, such as `ownership, durable, 10 s`.
     pub(super) fn label(&self) -> String {
         let sessions = match (self.tuning.durable_publishers, self.tuning.durable_subscribers) {
             (false, false) => "",
-            (true, true) => ", all kept",
-            _ => ", kept",
+            (true, true) => ", all durable",
+            _ => ", durable",
         };
         let keep_alive = self.tuning.keep_alive_s.map(|seconds| format!(", {seconds} s"));
         format!("{}{sessions}{}", self.variant.name(), keep_alive.unwrap_or_default())

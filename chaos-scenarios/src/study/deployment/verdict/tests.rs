@@ -25,14 +25,14 @@ fn unaccepted_readings_lead_to_client_settings_that_suffice() {
     let advice = "Set `session = \"durable\"` for `sensor`, and `keep_alive_s = 10` for all clients.";
     let choice = "Choose `ownership` on 3 nodes.";
     expect(LAB, 1.0, &[choice, advice, "it never accepts", "Cheaper: `routes` on 2 nodes loses"]);
-    let followed = LAB.replace("count", "session = 'kept'\nkeep_alive_s = 10\ncount");
+    let followed = LAB.replace("count", "session = 'durable'\nkeep_alive_s = 10\ncount");
     assert!(!expect(&followed, 1.0, &[choice]).contains("Set "));
 }
 
 #[test]
 fn the_failures_decide_the_size() {
     expect(
-        &format!("trouble = 'two-nodes-lost'\n{LAB}"),
+        &format!("fault = 'two-nodes-lost'\n{LAB}"),
         1.0,
         &["Choose `ownership` on 5 nodes with `--replicas 5`"],
     );
@@ -50,11 +50,12 @@ fn qos_0_needs_no_replication_but_its_loss_is_stated() {
 
 #[test]
 fn sites_are_bridged_only_if_a_stretched_cluster_misses_a_target() {
-    let lab = format!("apart_ms = 20\n{LAB}").replace("count", "session = 'kept'\nkeep_alive_s = 3\ncount");
+    let lab =
+        format!("apart_ms = 20\n{LAB}").replace("count", "session = 'durable'\nkeep_alive_s = 3\ncount");
     expect(&lab, 1.0, &["Choose `ownership` on 3 nodes across 3 sites"]);
     let strict = format!("{lab}[targets]\nlatency_ms = 70");
     expect(&strict, 1.0, &["Choose a bridged", "9 machines", "Cheaper: `ownership` on 3 nodes"]);
-    expect(&format!("trouble = 'site-cut'\n{lab}"), 1.0, &["Choose a bridged", "within a site"]);
+    expect(&format!("fault = 'site-cut'\n{lab}"), 1.0, &["Choose a bridged", "within a site"]);
     // Each site would get its own copy for the shared subscription.
     let shared = strict.replace("count = 1", "count = 3").replace("lab/#", "$share/all/lab/#");
     expect(&shared, 1.0, &["No simulated design"]);

@@ -8,7 +8,6 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::fmt::format::{Format, Full, Json, Writer};
@@ -120,31 +119,12 @@ where
         let line = escape_json(line.trim_end_matches('\n'));
         let Some(fields) = line.strip_suffix('}') else { return writeln!(writer, "{line}") };
         write!(writer, "{fields}")?;
-        // Released versions call the field `suppressed` by the name `unwritten`, so JSON has both.
-        let mut suppressed = SuppressedField(None);
-        event.record(&mut suppressed);
-        if let Some(count) = suppressed.0 {
-            write!(writer, ",\"unwritten\":{count}")?;
-        }
         // The JSON formatter of tracing-subscriber omits the event name, so append it.
         if let Some(name) = name_of(event.metadata()) {
             write!(writer, ",\"event\":\"{name}\"")?;
         }
         writeln!(writer, "}}")
     }
-}
-
-/// Extracts the field `suppressed` from an event.
-struct SuppressedField(Option<u64>);
-
-impl Visit for SuppressedField {
-    fn record_u64(&mut self, field: &Field, value: u64) {
-        if field.name() == "suppressed" {
-            self.0 = Some(value);
-        }
-    }
-
-    fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
 }
 
 #[cfg(test)]
@@ -188,13 +168,6 @@ mod tests {
             assert!(line.is_ascii() && line.lines().count() == 1, "{line:?}");
             assert_eq!(line.matches("202e").count(), 3, "{line:?}");
         }
-    }
-
-    #[test]
-    fn json_lines_keep_the_released_name_of_the_suppressed_count() {
-        let log = || info!(suppressed = 13_u64, "limited");
-        assert_eq!(written(LogFormat::Text, log), "  INFO limited suppressed=13\n");
-        assert!(written(LogFormat::Json, log).ends_with(",\"suppressed\":13,\"unwritten\":13}\n"));
     }
 
     #[test]
