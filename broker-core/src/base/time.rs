@@ -86,32 +86,6 @@ impl WallTime {
     pub const fn saturating_since(self, earlier: WallTime) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
-}
-
-impl WallTime {
-    /// Formats a Unix time as in RFC 3339, to the millisecond.
-    #[doc(hidden)]
-    pub fn to_utc_string(self) -> String {
-        let (mut days, ms) = (self.0 / 86_400_000, self.0 % 86_400_000);
-        // The Gregorian calendar repeats every 400 years, which have 146,097 days.
-        let mut year = 1970 + days / 146_097 * 400;
-        days %= 146_097;
-        let leap_day = |year: u64| {
-            u64::from(year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)))
-        };
-        while days >= 365 + leap_day(year) {
-            (days, year) = (days - 365 - leap_day(year), year + 1);
-        }
-        let mut month = 1;
-        for length in [31, 28 + leap_day(year), 31, 30, 31, 30, 31, 31, 30, 31, 30] {
-            if days < length {
-                break;
-            }
-            (days, month) = (days - length, month + 1);
-        }
-        let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-        format!("{year}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", days + 1, ms % 1_000)
-    }
 
     /// Whether the two times are within [`CLOCK_TOLERANCE`].
     pub(crate) fn agrees_with(self, other: WallTime) -> bool {
@@ -182,15 +156,6 @@ mod tests {
 
     const TRUE_TIME: WallTime = WallTime::from_millis(1_800_000_000_000);
     const MONTH: i64 = 30 * 86_400_000;
-
-    #[test]
-    fn unix_time_is_formatted_across_leap_days() {
-        let format = |ms| WallTime::from_millis(ms).to_utc_string();
-        assert_eq!(format(0), "1970-01-01T00:00:00.000Z");
-        assert_eq!(format(951_868_799_999), "2000-02-29T23:59:59.999Z");
-        assert_eq!(format(1_798_761_599_000), "2026-12-31T23:59:59.000Z");
-        assert_eq!(format(4_107_542_400_000), "2100-03-01T00:00:00.000Z");
-    }
 
     fn wrong(by_ms: i64) -> WallTime {
         WallTime::from_millis(TRUE_TIME.as_millis().checked_add_signed(by_ms).expect("after 1970"))

@@ -68,13 +68,11 @@ mod tests {
 
     #[test]
     fn output_and_exit_status_are_returned() {
-        let dir = std::env::temp_dir().join(format!("xtask-cpu-time-{}", std::process::id()));
-        files::create_dir(&dir).unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new("sh");
         command.args(["-c", "echo out; echo err >&2; exit 3"]);
-        let (finished, _) = run(&mut command, None, &dir.join("log")).unwrap();
+        let (finished, _) = run(&mut command, None, &dir.path().join("log")).unwrap();
         assert_eq!((finished.stdout.as_str(), finished.status.code()), ("out\n", Some(3)));
-        assert_eq!(files::read(dir.join("log.err")).unwrap(), "err\n");
-        files::remove_dir(&dir).unwrap();
+        assert_eq!(files::read(dir.path().join("log.err")).unwrap(), "err\n");
     }
 }

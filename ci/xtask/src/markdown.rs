@@ -45,14 +45,13 @@ mod tests {
 
     #[test]
     fn only_the_named_section_is_replaced() {
-        let page = std::env::temp_dir().join(format!("xtask-page-{}", std::process::id()));
+        let page = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         let text = |a| {
             format!("intro\n<!-- a: begin -->\n{a}<!-- a: end -->\n<!-- b: begin -->\nx\n<!-- b: end -->\n")
         };
         files::write(&page, text("x\n")).unwrap();
         replace_section(&page, "a", "y\nz\n").unwrap();
         assert_eq!(files::read(&page).unwrap(), text("y\nz\n"));
-        std::fs::remove_file(page).unwrap();
     }
 
     #[test]

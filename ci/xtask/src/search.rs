@@ -189,17 +189,16 @@ esac
 
     #[test]
     fn only_a_failure_that_the_bug_causes_counts() {
-        let dir = std::env::temp_dir().join(format!("xtask-search-{}", std::process::id()));
-        let chaos = dir.join("chaos");
+        let dir = tempfile::tempdir().unwrap();
+        let chaos = dir.path().join("chaos");
         // Write the script from a child process. If this process opened it, another test's fork could inherit
         // the descriptor, and executing the script would fail with `ETXTBSY`.
-        files::create_dir(&dir).unwrap();
         Command::new("sh").args(["-c", "printf %s \"$0\" >\"$1\"", CHAOS]).arg(&chaos).run().unwrap();
         fs::set_permissions(&chaos, Permissions::from_mode(0o755)).unwrap();
         let search = |switch: &str| {
             let subject =
                 Subject { chaos: chaos.clone(), switch: Some(switch.into()), baseline: chaos.clone() };
-            subject.search(vec![Stage::new(&[], 0..10)], None, &dir.join("log")).unwrap()
+            subject.search(vec![Stage::new(&[], 0..10)], None, &dir.path().join("log")).unwrap()
         };
 
         let caught = search("1");
@@ -215,6 +214,5 @@ esac
 
         let aborted = search("3");
         assert!(aborted.failure.is_none() && aborted.warnings[1].starts_with("no summary"), "{aborted:?}");
-        files::remove_dir(&dir).unwrap();
     }
 }

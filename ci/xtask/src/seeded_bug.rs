@@ -225,10 +225,10 @@ mod tests {
 
     #[test]
     fn a_report_replaces_only_measurements_and_fails_only_for_required_bugs() {
-        let path = std::env::temp_dir().join(format!("xtask-results-{}", std::process::id()));
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         let kept = r#"{"bug":"b","measurement":"unmeasured"}"#;
         files::write(&path, format!("{kept}\n{}\n", r#"{"bug":"a","judge":"j","measurement":1}"#)).unwrap();
-        let options = Options { table: Some(path.clone()), ..Options::default() };
+        let options = Options { table: Some(path.to_path_buf()), ..Options::default() };
         let outcome =
             |name, campaigns, is_required| Outcome { name, campaigns, detected_by: vec![], is_required };
 
@@ -238,6 +238,5 @@ mod tests {
         let measured = r#"{"campaigns":[9],"commit":"abc","detected_by":[]}"#;
         let measured = format!(r#"{{"bug":"a","judge":"j","measurement":{measured}}}"#);
         assert_eq!(files::read(&path).unwrap(), format!("{measured}\n{kept}\n"));
-        std::fs::remove_file(path).unwrap();
     }
 }

@@ -1,6 +1,7 @@
 //! The files in a directory of scheduled backups. `quorate backup DIR/` writes them, and a node derives its
 //! alerts from them.
 
+use crate::calendar::utc_string;
 use broker_core::time::WallTime;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -14,7 +15,7 @@ const NAME_PATTERN: &str = "quorate-00000000T000000.000Z.backup";
 
 /// The path of the backup that is taken at `time`.
 pub fn path_at(dir: &Path, time: WallTime) -> PathBuf {
-    dir.join(format!("quorate-{}.backup", time.to_utc_string().replace(['-', ':'], "")))
+    dir.join(format!("quorate-{}.backup", utc_string(time).replace(['-', ':'], "")))
 }
 
 /// The regular files that are named like a backup, oldest first.

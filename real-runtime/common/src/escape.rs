@@ -28,9 +28,8 @@ pub fn shell_argument(path: &Path) -> String {
 
 /// Quotes `text` so that a POSIX shell passes it on unchanged.
 pub fn shell_word(text: &str) -> String {
-    let is_plain =
-        text.chars().all(|character| character.is_alphanumeric() || "/._-+,:@".contains(character));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(text);
+    quoted.expect("only a forbidden NUL is an error").into_owned()
 }
 
 fn escape(text: &str, write_escape: impl Fn(&mut String, char)) -> Cow<'_, str> {

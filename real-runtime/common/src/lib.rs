@@ -9,6 +9,7 @@
 pub mod address;
 pub mod admin_types;
 pub mod backup_directory;
+pub mod calendar;
 pub mod chart;
 pub mod config;
 pub mod duration;

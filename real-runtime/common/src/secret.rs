@@ -1,7 +1,7 @@
 //! The shared secret that authenticates cluster members.
 
 use crate::error::Failure;
-use crate::text_file::{self, is_utf16};
+use crate::text_file::{self, utf16_encoding};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::fmt;
@@ -74,7 +74,7 @@ impl Secret {
         if bytes.len() > SECRET_BYTES_MAX {
             return Err(failure(format!("has more than {SECRET_BYTES_MAX} bytes")));
         }
-        if bytes.starts_with(BYTE_ORDER_MARK) || is_utf16(&bytes) {
+        if bytes.starts_with(BYTE_ORDER_MARK) || utf16_encoding(&bytes).is_some() {
             let file = path.display();
             tracing::warn!(
                 name: "secret_has_marks", target: "peers",

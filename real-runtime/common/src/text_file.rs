@@ -5,6 +5,7 @@
 //! such a file exists. A secret from the environment therefore never becomes part of the configuration.
 
 use crate::sliced_writer::SlicedWriter;
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
 use std::env;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
@@ -15,6 +16,8 @@ use std::path::Path;
 
 /// The byte-order mark that some editors put at the start of a file.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+const TEMPORARY_SUFFIX: &str = ".tmp";
 
 /// The directory whose files are the environment variables.
 pub(crate) const ENVIRONMENT_DIRECTORY: &str = "/dev/env";
@@ -117,14 +120,13 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
         Some(dir) if !dir.as_os_str().is_empty() => dir,
         _ => Path::new("."),
     };
-    let temporary = dir.join(format!(".{name}.{}", std::process::id()));
-    let old = fs::metadata(&path).ok();
-    let result = write_new(&temporary, text, mode, old.as_ref()).and_then(|()| fs::rename(&temporary, &path));
-    if let Err(error) = result {
-        // Remove the temporary file. If that fails too, report the original error.
-        let _ = fs::remove_file(&temporary);
-        return Err(error);
-    }
+    let create = |path: &Path| OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
+    let temporary = tempfile::Builder::new()
+        .prefix(&format!(".{name}."))
+        .suffix(TEMPORARY_SUFFIX)
+        .make_in(dir, create)?;
+    fill(temporary.as_file(), text, fs::metadata(&path).ok().as_ref())?;
+    temporary.persist(&path)?;
     File::open(dir).and_then(|dir| dir.sync_all())
 }
 
@@ -145,24 +147,25 @@ pub fn remove_temporaries(dir: &Path, name: &str) -> io::Result<()> {
 /// Whether `file_name` is that of a temporary file with which [`replace`] writes the file `name`.
 pub fn is_temporary(file_name: &OsStr, name: &str) -> bool {
     let suffix = file_name.to_str().and_then(|it| it.strip_prefix(&format!(".{name}.")));
-    suffix.is_some_and(|process| process.parse::<u32>().is_ok())
+    // A directory can still have the temporary files of earlier releases, which end with a process ID.
+    suffix.is_some_and(|suffix| suffix.ends_with(TEMPORARY_SUFFIX) || suffix.parse::<u32>().is_ok())
 }
 
-fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::Result<()> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+/// Gives `file` the owner and the mode of `old`, and writes and fsyncs `text`.
+fn fill(file: &File, text: &str, old: Option<&Metadata>) -> io::Result<()> {
     if let Some(old) = old {
         let new = file.metadata()?;
         if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
-            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+            fchown(file, Some(old.uid()), Some(old.gid()))?;
         }
         file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
     }
-    SlicedWriter::new(&file, || file.sync_data()).write_all(text.as_bytes())?;
+    SlicedWriter::new(file, || file.sync_data()).write_all(text.as_bytes())?;
     file.sync_all()
 }
 
 fn decode(bytes: Vec<u8>) -> io::Result<String> {
-    if is_utf16(&bytes) {
+    if utf16_encoding(&bytes).is_some() {
         return Err(invalid_data("the file is UTF-16; save it as UTF-8".to_owned()));
     }
     let text = String::from_utf8(bytes).map_err(|error| {
@@ -172,10 +175,14 @@ fn decode(bytes: Vec<u8>) -> io::Result<String> {
     Ok(text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text))
 }
 
-/// Whether `bytes` look like UTF-16: they begin with its byte-order mark, or with an ASCII byte
-/// next to a NUL byte.
-pub fn is_utf16(bytes: &[u8]) -> bool {
-    matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [0, 1..=0x7F, ..] | [1..=0x7F, 0, ..])
+/// The byte order of `bytes`, if they look like UTF-16: they begin with its byte-order mark, or with an
+/// ASCII byte next to a NUL byte.
+pub fn utf16_encoding(bytes: &[u8]) -> Option<&'static Encoding> {
+    match bytes {
+        [0xFF, 0xFE, ..] | [1..=0x7F, 0, ..] => Some(UTF_16LE),
+        [0xFE, 0xFF, ..] | [0, 1..=0x7F, ..] => Some(UTF_16BE),
+        _ => None,
+    }
 }
 
 fn invalid_data(why: String) -> io::Error {
@@ -184,7 +191,19 @@ fn invalid_data(why: String) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::{ErrorKind, File, Path, decode, read_bytes};
+    use super::{ErrorKind, File, Path, decode, fs, read_bytes, remove_temporaries, replace};
+
+    #[test]
+    fn no_temporary_file_outlasts_a_failure_or_a_cleanup() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        fs::create_dir(folder.path().join("users")).expect("writable");
+        replace(&folder.path().join("users"), "text", 0o600).expect_err("a directory is in the way");
+        assert_eq!(fs::read_dir(folder.path()).expect("readable").count(), 1);
+        let paths = [".users.x7Qk2p.tmp", ".users.4711", ".users.swp"].map(|name| folder.path().join(name));
+        paths.iter().for_each(|path| fs::write(path, "").expect("writable"));
+        remove_temporaries(folder.path(), "users").expect("writable");
+        assert_eq!(paths.map(|path| path.exists()), [false, false, true]);
+    }
 
     #[test]
     fn size_limit_is_inclusive_and_named() {

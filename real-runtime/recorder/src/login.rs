@@ -4,6 +4,7 @@ use crate::session::RESPONSE_TIMEOUT;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, RetainHandling, SubscriptionOptions};
 use broker_core::codec::{Packet, ReasonCode, Version};
+use http::Uri;
 use quorate_common::address::{Address, Host};
 use quorate_common::error::Failure;
 use quorate_node::mqtt_client::{MqttClient, subscribe_packet};
@@ -31,14 +32,16 @@ impl FromStr for BrokerUrl {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const EXPECTED: &str = "expected mqtt://HOST:PORT or mqtts://HOST:PORT";
-        let (scheme, rest) = text.split_once("://").unwrap_or(("mqtt", text));
-        let (uses_tls, port) = match scheme {
-            "mqtt" => (false, 1883),
-            "mqtts" => (true, 8883),
-            _ => return Err(EXPECTED),
+        let url: Uri = text.trim_end_matches('/').parse().map_err(|_| EXPECTED)?;
+        let (uses_tls, port) = match url.scheme_str() {
+            None | Some("mqtt") => (false, 1883),
+            Some("mqtts") => (true, 8883),
+            Some(_) => return Err(EXPECTED),
         };
-        let rest = rest.trim_end_matches('/');
-        let address = rest.parse().or_else(|_| rest.parse::<Host>().map(|host| host.at(port)));
+        let has_only_authority = matches!(url.path(), "" | "/") && url.query().is_none();
+        let authority = url.authority().filter(|_| has_only_authority).ok_or(EXPECTED)?.as_str();
+        let host = || authority.trim_matches(['[', ']']).parse::<Host>();
+        let address = authority.parse().or_else(|_| host().map(|host| host.at(port)));
         Ok(BrokerUrl { address: address.map_err(|_| EXPECTED)?, uses_tls })
     }
 }
@@ -192,5 +195,27 @@ impl Login {
     fn connector(&self) -> Result<TlsConnector, Failure> {
         trust::with_pem(self.ca.as_deref(), self.certificate.as_deref().zip(self.key.as_deref()))
             .map_err(|error| Failure::usage(format!("cannot use the TLS settings of the login: {error}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::BrokerUrl;
+
+    #[test]
+    fn a_url_has_a_default_scheme_and_port_and_no_other_parts() {
+        let parse = |text: &str| text.parse::<BrokerUrl>().map(String::from).ok();
+        for (text, url) in [
+            ("Broker.lab", "mqtt://broker.lab:1883"),
+            ("192.0.2.1:1884/", "mqtt://192.0.2.1:1884"),
+            ("mqtts://broker/", "mqtts://broker:8883"),
+            ("mqtt://[::1]", "mqtt://[::1]:1883"),
+            ("mqtts://[fe80::1%3]:1", "mqtts://[fe80::1%3]:1"),
+        ] {
+            assert_eq!(parse(text).as_deref(), Some(url));
+        }
+        for text in ["", "http://a", "mqtt://a/b", "mqtt://a?b", "mqtt://user:secret@a", "mqtt://a:65536"] {
+            assert_eq!(parse(text), None, "{text}");
+        }
     }
 }

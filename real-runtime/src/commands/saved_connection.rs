@@ -79,7 +79,7 @@ pub(super) fn add_node(folder: &Path, address: &Address) -> Result<(), Failure> 
 pub(super) fn remove_host(folder: &Path, host: &quorate_common::address::Host) -> Result<(), Failure> {
     let is_at_host = |url: &str| {
         let address =
-            url.split_once("://").and_then(|(_, rest)| rest.trim_end_matches('/').parse::<Address>().ok());
+            url.parse::<hyper::Uri>().ok().and_then(|url| url.authority()?.as_str().parse::<Address>().ok());
         address.is_some_and(|address| address.host() == *host)
     };
     edit_urls(folder, |urls| urls.retain(|url| !url.as_str().is_some_and(is_at_host)))

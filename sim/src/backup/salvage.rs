@@ -43,7 +43,7 @@ pub(crate) fn salvage(
     let victim = disks.iter_mut().max_by_key(|_| rng.next_u64()).filter(|_| damaged_bytes > 0);
     let damage = victim.and_then(|(node, disk)| damage(*node, disk, damaged_bytes, &mut rng));
 
-    let (mut salvage, mut usable) = (Salvage::default(), Vec::new());
+    let (mut salvage, mut usable) = (Salvage::new(|time| format!("{} ms", time.as_millis())), Vec::new());
     let mut report = SalvageReport { damage, ..SalvageReport::default() };
     for (node, disk) in disks {
         let mut disk = SimDisk::from(disk);

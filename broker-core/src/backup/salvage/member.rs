@@ -1,6 +1,6 @@
 //! Merges the salvaged logs of cluster members, by taking the most recent replica of each shard.
 
-use super::Shards;
+use super::{FormatTime, Shards};
 use crate::admin::Settings;
 use crate::architecture::ownership::inspect::{apply_meta_entry, restore_meta};
 use crate::base::feature_level::FeatureLevel;
@@ -87,7 +87,11 @@ impl Members {
 
     /// Returns the number of shards and the state of those that were found, and adds warnings on
     /// the missing and possibly stale ones.
-    pub(super) fn merge(mut self, warnings: &mut Vec<String>) -> Result<(Placement, Shards), String> {
+    pub(super) fn merge(
+        mut self,
+        format_time: FormatTime,
+        warnings: &mut Vec<String>,
+    ) -> Result<(Placement, Shards), String> {
         let directory = self.directory.take().ok_or("no data directory was given")?;
         let count = directory.shape().0;
         if !(1..=crate::api::SHARDS_MAX).contains(&count) {
@@ -123,7 +127,7 @@ impl Members {
             warnings.push(format!(
                 "Possibly stale: {shards} too few intact replicas here to rule out that other members \
                  acknowledged more. Their newest entry is from {}. {nodes}",
-                newest.to_utc_string()
+                format_time(newest)
             ));
         }
         let is_unreadable =

@@ -28,15 +28,23 @@ use std::io::{Seek, Write};
 /// The state of the shards that could be read, each with the offset of its clock.
 type Shards = BTreeMap<ShardId, (ShardState, ClockOffset)>;
 
+/// Formats a Unix time for a warning. The core has no calendar.
+type FormatTime = fn(WallTime) -> String;
+
 /// The data salvaged from one standalone node, or from members of one cluster.
-#[derive(Default)]
 pub struct Salvage {
+    format_time: FormatTime,
     standalone: Option<ShardState>,
     members: Members,
     warnings: Vec<String>,
 }
 
 impl Salvage {
+    /// Starts without data. `format_time` formats the Unix times in the warnings.
+    pub fn new(format_time: FormatTime) -> Self {
+        Salvage { format_time, standalone: None, members: Members::default(), warnings: Vec::new() }
+    }
+
     /// Reads the data directory on `disk`, without changing it. `name` identifies it in messages.
     ///
     /// # Errors
@@ -57,7 +65,7 @@ impl Salvage {
         }
         let mut findings = std::mem::take(&mut found.findings);
         if is_standalone {
-            self.standalone = Some(standalone::replay(found, &mut findings).map_err(fail)?);
+            self.standalone = Some(standalone::replay(found, self.format_time, &mut findings).map_err(fail)?);
         } else {
             self.members.add(found, &mut findings).map_err(fail)?;
         }
@@ -88,7 +96,10 @@ impl Salvage {
             Some(state) => {
                 (Placement::new(1), Shards::from([(state.shard(), (state.clone(), state.clock()))]))
             }
-            None => self.members.merge(&mut self.warnings).map_err(BackupError::Unsalvageable)?,
+            None => self
+                .members
+                .merge(self.format_time, &mut self.warnings)
+                .map_err(BackupError::Unsalvageable)?,
         };
         if shards.values().any(|(state, _)| state.is_restoring()) {
             self.warnings.push(

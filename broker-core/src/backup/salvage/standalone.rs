@@ -1,5 +1,6 @@
 //! Replays the salvaged log of a standalone node, which may have gaps.
 
+use super::FormatTime;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Lsn;
 use crate::base::time::WallTime;
@@ -28,7 +29,11 @@ pub(super) fn is_standalone(found: &Salvaged) -> bool {
 }
 
 /// Returns the node's last state, and describes the lost records in `findings`.
-pub(super) fn replay(found: Salvaged, findings: &mut Vec<String>) -> Result<ShardState, String> {
+pub(super) fn replay(
+    found: Salvaged,
+    format_time: FormatTime,
+    findings: &mut Vec<String>,
+) -> Result<ShardState, String> {
     let (mut state, mut previous) = match found.snapshot {
         Some(snapshot) => (
             ShardState::restore_standalone(&snapshot.chunks).map_err(|error| error.to_string())?,
@@ -54,11 +59,17 @@ pub(super) fn replay(found: Salvaged, findings: &mut Vec<String>) -> Result<Shar
     let mut orphaned = 0;
     for run in &runs {
         let until = run.entries.first().map(|entry| entry.at);
-        findings.push(describe_gap(Lsn(run.first.0 - run.lost), Lsn(run.first.0 - 1), &state, until));
+        findings.push(describe_gap(
+            Lsn(run.first.0 - run.lost),
+            Lsn(run.first.0 - 1),
+            &state,
+            until,
+            format_time,
+        ));
         orphaned += replay_after_gap(&mut state, run);
     }
     if found.last > previous {
-        findings.push(describe_gap(previous.next(), found.last, &state, None));
+        findings.push(describe_gap(previous.next(), found.last, &state, None, format_time));
     }
     if !runs.is_empty() {
         findings.push("the messages published after the first lost record are queued again, even if they were delivered".to_owned());
@@ -101,8 +112,14 @@ fn replay_after_gap(state: &mut ShardState, run: &Run) -> u64 {
 
 /// Describes the lost records `first..=last`, which were written after the last entry of `state`
 /// and before the shard time `until`.
-fn describe_gap(first: Lsn, last: Lsn, state: &ShardState, until: Option<WallTime>) -> String {
-    let utc = |time: WallTime| state.clock().wall(time).to_utc_string();
+fn describe_gap(
+    first: Lsn,
+    last: Lsn,
+    state: &ShardState,
+    until: Option<WallTime>,
+    format_time: FormatTime,
+) -> String {
+    let utc = |time: WallTime| format_time(state.clock().wall(time));
     let since = (state.time() > WallTime::default()).then(|| format!(" after {}", utc(state.time())));
     let until =
         until.map(|time| format!("{} before {}", if since.is_some() { " and" } else { "" }, utc(time)));

@@ -8,7 +8,7 @@ use std::io::Cursor;
 
 /// Salvages `disks`, and restores the result. Returns the target and the warnings.
 pub(crate) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
-    let mut salvage = Salvage::default();
+    let mut salvage = Salvage::new(|time| format!("{} ms", time.as_millis()));
     for original in disks {
         let mut disk = original.clone();
         salvage.add("DIR", &mut disk)?;
@@ -154,7 +154,7 @@ fn lost_records_cost_only_their_own_contents() {
     let (file, to) = disk.find("wal-", b"lost-last");
     file[from..to + 4].fill(0xee);
     let (mut target, warnings) = rescue(&[disk]).expect("salvaged");
-    assert!(warnings.contains("are lost, 4 in all, written after 2027-01-15T08:00:0"), "{warnings}");
+    assert!(warnings.contains("are lost, 4 in all, written after 180000000"), "{warnings}");
     assert_eq!(target.payloads_of("logger"), ["1", "2"]);
     assert_eq!(target.payloads_of("late"), ["1", "2"]);
 }

@@ -4,13 +4,13 @@ mod output;
 
 use super::print::{note, print};
 use super::{interrupt, progress};
-use crate::run::campaign::manifest::shell_word;
 use crate::run::connection::{Dialer, read_password, tls_config};
 use crate::study::recording::{self, Observer, Recording, Target};
 use broker_core::auth::Password;
 use clap::{Args, value_parser};
 use output::Output;
 use quorate_common::address::Address;
+use quorate_common::escape::shell_word;
 use quorate_common::secret;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -339,7 +339,7 @@ fn any_value_for_any_key_is_accepted_or_reported_with_its_position() {
 #[test]
 fn paths_are_quoted_for_a_shell() {
     for (path, quoted) in
-        [("a/b-1.toml", "a/b-1.toml"), ("-a.toml", "./-a.toml"), ("it's $x", r"'it'\''s $x'")]
+        [("a/b-1.toml", "a/b-1.toml"), ("-a.toml", "./-a.toml"), ("it's $x", r#""it's "'$x'"#)]
     {
         assert_eq!(shell_argument(Path::new(path)), quoted);
     }

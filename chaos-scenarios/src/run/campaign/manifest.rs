@@ -5,6 +5,7 @@
 //! hashes detect accidents, not forgery.
 
 use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::escape::shell_word;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -164,13 +165,4 @@ pub(super) fn hash_text(text: &str) -> String {
 /// The flag of `chaos run` for a key of [`Manifest::options`].
 fn flag(key: &str) -> String {
     format!("--{}", if key == SEEDED_BUG_KEY { "seeded-bug" } else { key })
-}
-
-/// Quotes `word` for a POSIX shell, if necessary.
-pub fn shell_word(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,+".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }

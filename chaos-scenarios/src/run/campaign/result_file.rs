@@ -115,7 +115,9 @@ pub(crate) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Val
         .map_err(|error| format!("cannot be read: {error}"))?;
     let json = match &bytes[..] {
         [] => return Err("is empty".to_owned()),
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => return Err("is encoded as UTF-16 instead of UTF-8".to_owned()),
+        bytes if text_file::utf16_encoding(bytes).is_some() => {
+            return Err("is encoded as UTF-16 instead of UTF-8".to_owned());
+        }
         bytes => bytes.strip_prefix(UTF8_BYTE_ORDER_MARK).unwrap_or(bytes),
     };
     let value: Value = serde_json::from_slice(json).map_err(|error| match error {

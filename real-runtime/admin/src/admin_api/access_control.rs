@@ -2,6 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use http::Uri;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 use quorate_common::admin_types::v1::Role;
 use quorate_common::config::Config;
@@ -174,8 +175,9 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
     }
     let host = headers.get(HOST).and_then(|host| host.to_str().ok());
     headers.get_all(ORIGIN).iter().any(|origin| {
-        let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-        !authority.zip(host).is_some_and(|((_, authority), host)| authority.eq_ignore_ascii_case(host))
+        let origin = Uri::try_from(origin.as_bytes()).ok().filter(|origin| origin.scheme().is_some());
+        // Authorities are compared without regard to case.
+        !origin.as_ref().and_then(Uri::authority).zip(host).is_some_and(|(authority, host)| authority == host)
     })
 }
 

@@ -8,6 +8,7 @@ use broker_core::internal::activity::{SilenceChanges, SilenceRule, SilentTopic};
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::view::health::Health;
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::calendar::utc_string;
 use quorate_common::duration;
 use quorate_common::escape::plain;
 use quorate_node::observability::alert_tracker::{AlertHost, Condition};
@@ -98,7 +99,7 @@ pub(super) fn may_hold(node: &mut dyn AlertHost, topic: &str) -> bool {
 fn alert(SilentTopic { topic, last_ms, fired_ms, after_ms }: SilentTopic) -> Alert {
     let last = match last_ms {
         Some(UNKNOWN_MS) => "the last one is the topic's retained message".to_owned(),
-        Some(last_ms) => format!("the last one came at {}", WallTime::from_millis(last_ms).to_utc_string()),
+        Some(last_ms) => format!("the last one came at {}", utc_string(WallTime::from_millis(last_ms))),
         None => "none was ever recorded, so check the filter".to_owned(),
     };
     // `{:?}` would also escape the vowel signs of many scripts.

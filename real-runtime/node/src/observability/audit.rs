@@ -9,6 +9,7 @@ use broker_core::auth::Credentials;
 use broker_core::event::{Event, IncidentKind};
 use broker_core::ids::ConnId;
 use broker_core::time::WallTime;
+use quorate_common::calendar::utc_string;
 use quorate_common::escape::escape_json;
 use quorate_common::output::EXIT_TIMEOUT;
 use serde_json::{Map, Value, json};
@@ -205,7 +206,7 @@ impl fmt::Debug for Writer {
 /// Formats `at` as an RFC 3339 timestamp in UTC.
 pub fn time(at: SystemTime) -> String {
     let elapsed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    (WallTime::default() + elapsed).to_utc_string()
+    utc_string(WallTime::default() + elapsed)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use quorate_admin::alerts::send_test_alert;
 use quorate_common::admin_types::node::AlertState;
 use quorate_common::admin_types::v1::monitoring::AlertRecord;
+use quorate_common::calendar::utc_string;
 use quorate_common::config::Source;
 use quorate_common::error::Failure;
 
@@ -86,7 +87,7 @@ fn history_row(AlertRecord { node, time_ms, alert, .. }: &AlertRecord) -> [Strin
         AlertState::Resolved => "resolved",
     };
     [
-        WallTime::from_millis(*time_ms).to_utc_string(),
+        utc_string(WallTime::from_millis(*time_ms)),
         node.to_string(),
         state.to_owned(),
         alert.alert.clone(),

@@ -24,6 +24,7 @@ use clap::{Args, value_parser};
 use connection::{Connection, SCHEDULED_RETRY_TIMEOUT};
 use disk_reserve::ReservingFile;
 use progress::ProgressLine;
+use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 use quorate_common::sliced_writer::SlicedWriter;
 use quorate_common::{mosquitto_conf, text_file};
@@ -229,7 +230,7 @@ fn take(options: &Options, path: &Path) -> Result<Summary, Failure> {
 
 fn salvage(options: &Options, path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
     let dirs = &options.data;
-    let (mut salvage, mut progress) = (Salvage::default(), ProgressLine::new());
+    let (mut salvage, mut progress) = (Salvage::new(utc_string), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
     let mut disks = Vec::new();
     for dir in dirs {

@@ -2,6 +2,7 @@
 
 use crate::commands::admin::render::{Format, fields, render_result};
 use broker_core::internal::backup::{Counts, Summary};
+use quorate_common::calendar::utc_string;
 use quorate_common::escape::plain;
 use quorate_node::access::transfer::{self, AccessCounts};
 use serde::Serialize;
@@ -22,7 +23,7 @@ struct Report<'a> {
 /// Formats `headline`, the totals of `summary`, its warnings and `notes`.
 pub(super) fn render(format: Format, headline: &str, summary: &Summary, notes: Vec<String>) -> String {
     let report = Report {
-        created_at: summary.header.created_at.to_utc_string(),
+        created_at: utc_string(summary.header.created_at),
         source: &summary.header.source,
         shards: summary.header.shards,
         bytes: summary.bytes,

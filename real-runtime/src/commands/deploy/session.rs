@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
+use quorate_common::escape::shell_word;
 use std::fs::File;
 use std::io::{self, BufReader, IsTerminal as _, Read as _, Seek as _, Write as _};
 use std::net::IpAddr;
@@ -158,7 +159,7 @@ impl Session {
         if step.iter().any(|word| word.contains(char::is_control)) {
             return Err(SessionError::Other(Failure::usage(format!("{step:?} has a control character"))));
         }
-        let words = Vec::from_iter(step.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''"))));
+        let words = Vec::from_iter(step.iter().map(|word| shell_word(word)));
         self.send(&[format!("{} {}\n", input.len(), words.join(" ")).as_bytes(), input])?;
         while let Some(line) = self.next_line() {
             let decode =

@@ -9,6 +9,7 @@ use quorate_common::admin_types::v1::devices::TopicNode;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_common::admin_types::v1::sessions::{SessionDetails, SessionSummary};
 use quorate_common::error::Failure;
+use quorate_common::escape::shell_word;
 use quorate_common::filter_sets::{covers, intersect};
 use quorate_common::noun::counted;
 use serde::de::IgnoredAny;
@@ -72,11 +73,11 @@ pub(super) fn check_qos0_upgrades(api: &mut Api, filters: &BTreeSet<String>) -> 
     let upgrades: List<Qos0Upgrade> = api.get("/qos0-upgrades")?;
     for Qos0Upgrade { filter } in upgrades.items {
         if filters.iter().any(|own| intersect(&filter, own).is_some()) {
-            let word = filter.replace('\'', r"'\''");
+            let word = shell_word(&filter);
             warn(&format!(
                 "QoS 0 is upgraded on {filter} for all subscribers, so a device that was offline gets old QoS 0 \
                  commands. Once all members and recorders run this version, recorders do not need that. To remove \
-                 it, run `quorate topics upgrade-qos0 '{word}' --remove`"
+                 it, run `quorate topics upgrade-qos0 {word} --remove`"
             ));
         }
     }

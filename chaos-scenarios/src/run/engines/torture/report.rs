@@ -3,10 +3,10 @@
 use super::Attempt;
 use crate::explain::report::history;
 use crate::generate::families;
-use crate::run::campaign::manifest::shell_word;
 use chaos_checkers::impact::{self, Impact};
 use chaos_checkers::model::Model;
 use quorate_common::escape::plain;
+use quorate_common::escape::shell_word;
 use quorate_common::table::{Column, Table};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{env, fmt, fs};
+use tempfile::TempDir;
 
 pub(super) const STANDALONE: &str = "127.0.61.1";
 pub(super) const CLUSTER: [&str; 3] = ["127.0.62.1", "127.0.62.2", "127.0.62.3"];
@@ -50,8 +51,8 @@ pub(super) fn addresses(hosts: &[&str]) -> Vec<String> {
 
 impl Testbed {
     pub(super) fn new(quorate: PathBuf) -> Result<Self> {
-        let dir = files::absolute(env::temp_dir().join(format!("quorate-measure-{}", std::process::id())))?;
-        fs::create_dir(&dir).map_err(Error::file(&dir))?;
+        // The cleanup process removes the directory.
+        let dir = TempDir::with_prefix("quorate-measure-").map_err(Error::file(env::temp_dir()))?.keep();
         let spawn_error = |source| Error::Spawn { command: "sh".to_owned(), source };
         let (reader, writer) = io::pipe().map_err(spawn_error)?;
         let (janitor_output, stdout) = io::pipe().map_err(spawn_error)?;

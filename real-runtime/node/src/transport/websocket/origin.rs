@@ -29,6 +29,7 @@ impl ConnectionSecurity {
 
     fn is_own_host(self, origin: &[u8], host: &[u8]) -> bool {
         let (Ok(origin), Ok(host)) = (str::from_utf8(origin), str::from_utf8(host)) else { return false };
+        // Not always a URL: Paho for Python omits the brackets of an IPv6 address.
         let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
         // Anybody can point a name at this node (DNS rebinding). With TLS, the browser then rejects the
         // node's certificate; with authentication, the page gains nothing.
@@ -47,6 +48,7 @@ mod tests {
         for (origin, host, expected) in [
             ("http://localhost:8000", "localhost:8083", true),
             ("http://[::1]:8000", "[::1]:8083", true),
+            ("http://::1:8083", "::1:8083", true),
             ("http://192.0.2.1", "192.0.2.1:8083", true),
             ("https://lab.example", "192.0.2.1:8083", true),
             ("https://elsewhere.example", "localhost:8083", false),

@@ -27,6 +27,7 @@ use history::{History, Link, Stage};
 use hung_disk::HungDisk;
 use judge::{Findings, Outstanding, Rule};
 use nodes::wait_until_healthy;
+use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 use quorate_loadgen::client::Refusal;
 use quorate_loadgen::proc_stats::host_description;
@@ -183,7 +184,7 @@ impl Lab {
             Err(failure) => failure.to_string(),
         };
         let started = self.context.started_wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let started = WallTime::from_millis(started.as_millis() as u64).to_utc_string();
+        let started = utc_string(WallTime::from_millis(started.as_millis() as u64));
         let clients = format!("times count from {started}\n{}", history.log());
         let logs = match self
             .nodes

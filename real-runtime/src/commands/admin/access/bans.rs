@@ -7,6 +7,7 @@ use crate::commands::admin::render::{print_result, table};
 use broker_core::time::WallTime;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::access::{Ban, BanTarget, NewBan};
+use quorate_common::calendar::utc_string;
 use quorate_common::duration;
 use quorate_common::error::Failure;
 
@@ -91,7 +92,7 @@ fn list(admin: &AdminOptions) -> Result<(), Failure> {
     print_result(admin.format, &admin.connect()?.list::<Ban>("/bans", None)?, |list| {
         let row = |Ban { client, user, address, until_ms, reason }| {
             let until =
-                until_ms.map_or_else(|| "lifted".to_owned(), |ms| WallTime::from_millis(ms).to_utc_string());
+                until_ms.map_or_else(|| "lifted".to_owned(), |ms| utc_string(WallTime::from_millis(ms)));
             [describe(&BanTarget { client, user, address }), until, reason.unwrap_or_default()]
         };
         table(["banned", "until", "reason"], list.items.iter().cloned().map(row))

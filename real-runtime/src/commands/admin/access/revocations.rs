@@ -7,6 +7,7 @@ use crate::commands::admin::render::{print_result, table};
 use broker_core::time::WallTime;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::access::{NewRevocation, Revocation, SettingsChanged};
+use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 use quorate_common::text_file;
 use std::path::{Path, PathBuf};
@@ -50,7 +51,7 @@ pub(in crate::commands) fn execute(Options { admin, action }: &Options) -> Resul
     match action {
         Action::List => print_result(admin.format, &api.list::<Revocation>("/revocations", None)?, |list| {
             let row = |Revocation { fingerprint, subject, time_ms }| {
-                [fingerprint, WallTime::from_millis(time_ms).to_utc_string(), subject]
+                [fingerprint, utc_string(WallTime::from_millis(time_ms)), subject]
             };
             table(["fingerprint", "revoked", "subject"], list.items.iter().cloned().map(row))
         }),

@@ -8,6 +8,7 @@ use broker_core::time::WallTime;
 use clap::{Args, Subcommand};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::messages::{FilterQuery, MessageDetails, RetainedDeleted, TopicQuery};
+use quorate_common::calendar::utc_string;
 use quorate_common::error::Failure;
 
 /// List, show or delete retained messages
@@ -62,7 +63,7 @@ fn show(admin: &AdminOptions, topic: &str) -> Result<(), Failure> {
     let path = with_query("/retained/message", &TopicQuery { topic: topic.to_owned() });
     let message: MessageDetails = admin.connect()?.get(&path)?;
     print_result(admin.format, &message, |message| {
-        let arrived = or_dash(message.arrived_ms.map(|ms| WallTime::from_millis(ms).to_utc_string()));
+        let arrived = or_dash(message.arrived_ms.map(|ms| utc_string(WallTime::from_millis(ms))));
         fields(MESSAGE_HEADER.into_iter().zip(message_row(message)).chain([("arrived", arrived)]))
     })
 }

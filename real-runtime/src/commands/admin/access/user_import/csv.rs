@@ -2,8 +2,8 @@
 //!
 //! Unlike the `csv` crate, the parser reports unbalanced quotes, which would silently swallow rows.
 
-/// The characters 0x80 to 0x9F of Windows-1252. All others equal their Unicode code points.
-const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
+use encoding_rs::{UTF_8, WINDOWS_1252};
+use quorate_common::text_file::utf16_encoding;
 
 /// A decoded file, with LF line endings.
 pub(super) struct Text {
@@ -41,28 +41,21 @@ impl Row {
 
 /// Decodes UTF-8, UTF-16 or Windows-1252.
 pub(super) fn decode(bytes: &[u8]) -> Result<Text, &'static str> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let text = String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>());
-        text.ok().filter(|_| rest.is_empty()).ok_or("the file is not valid UTF-16; save it as \"CSV UTF-8\"")
-    };
-    let legacy = |byte: &u8| {
-        let special = byte.checked_sub(0x80).and_then(|index| WINDOWS_1252.chars().nth(index.into()));
-        special.unwrap_or(char::from(*byte))
-    };
-    let (text, is_guessed) = match bytes {
-        [b'P', b'K', 3, 4, ..] | [0xD0, 0xCF, 0x11, 0xE0, ..] => {
-            return Err("the file is a workbook; save its sheet as \"CSV UTF-8\"");
+    if let [b'P', b'K', 3, 4, ..] | [0xD0, 0xCF, 0x11, 0xE0, ..] = bytes {
+        return Err("the file is a workbook; save its sheet as \"CSV UTF-8\"");
+    }
+    let eight_bit = if str::from_utf8(bytes).is_ok() { UTF_8 } else { WINDOWS_1252 };
+    // A byte-order mark overrides the encoding.
+    match utf16_encoding(bytes).unwrap_or(eight_bit).decode(bytes) {
+        (text, encoding, false) => Ok(Text {
+            content: text.replace("\r\n", "\n").replace('\r', "\n"),
+            is_guessed: encoding == WINDOWS_1252,
+        }),
+        (_, encoding, true) if encoding == UTF_8 => {
+            Err("the file is not valid UTF-8; save it as \"CSV UTF-8\"")
         }
-        [0xFF, 0xFE, ..] | [_, 0, ..] => (utf16(u16::from_le_bytes)?, false),
-        [0xFE, 0xFF, ..] | [0, _, ..] => (utf16(u16::from_be_bytes)?, false),
-        _ => match str::from_utf8(bytes) {
-            Ok(text) => (text.to_owned(), false),
-            Err(_) => (bytes.iter().map(legacy).collect(), true),
-        },
-    };
-    let content = text.trim_start_matches('\u{FEFF}').replace("\r\n", "\n").replace('\r', "\n");
-    Ok(Text { content, is_guessed })
+        (_, _, true) => Err("the file is not valid UTF-16; save it as \"CSV UTF-8\""),
+    }
 }
 
 /// Splits `text` into records as in RFC 4180. Omits empty records, and Excel's `sep=` line.
