@@ -80,6 +80,9 @@ pub fn open(setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, Op
 /// Opens a node that behaves like a build whose highest feature level is `max_level`: it reads,
 /// writes and sends no newer formats. The simulator uses this to test mixed-version clusters.
 ///
+/// Below [`FeatureLevel::OLDEST_SERVED`], this is no model of an older release: its peers refuse a member, and a
+/// standalone node only applies its entries at that level.
+///
 /// # Errors
 /// As for [`open`], and if the data has a higher feature level.
 pub fn open_as(

@@ -170,8 +170,8 @@ pub enum Event {
         /// The last WAL record that the snapshot includes.
         upto: Lsn,
     },
-    /// The cluster has upgraded to a feature level that all members support. Builds that do not
-    /// support this level can no longer be members.
+    /// The cluster has raised its feature level. Builds that do not support this level can no longer be
+    /// members.
     LevelRisen {
         /// The new feature level.
         level: FeatureLevel,

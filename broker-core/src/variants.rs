@@ -70,8 +70,10 @@ variants! {
         Boot = "a cluster's leader logs `Lead` instead",
         Clock = "a member stores its clock offsets in `Body::Clocks` instead",
         Adopt = "only federated nodes migrate sessions",
-        Tick, Attach, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
-        Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, Own, PublishAgain, AskTaken,
+        Attach = "only logs of feature level 1 have it",
+        Own = "only logs from the rise to feature level 2 have it",
+        Tick, Detach, Publish, Release, Subscribe, Unsubscribe, Progress, Lead, GatewayLost, Touch,
+        Hear, Unhear, Heard, StreamConfirmed, Peer(op), Report, Level, AttachAs, PublishAgain, AskTaken,
         SetReadRules, Admin(op), Connection(op), Backlog(op), ProgressBatch, Will(op), Suspension,
         Downtime,
         Retained,
@@ -104,10 +106,10 @@ variants! {
 
     // Counted when a member decodes the frame of another member.
     Frame {
-        Raft, LeaderAnnouncement, Request, Answer, Feed, FeedStart, Push, HubFeed, HubPush, Volatile,
-        VolatilePush, Evicted, OpenConnections, Renew, Renewed, Forward, Confirmed, SessionQuery,
-        SessionResponse, Directory, Change, Changed, Settled, Returned, Recall, Recalled, Yield, Yielded,
-        Introduction, HandshakeRejected, EncodedDirectory, UnsupportedLevel, UserSessionQuery,
+        Raft, LeaderAnnouncement, Request, Answer, Feed, FeedStart, Push, HubFeed, HubPush, Retired9 = "retired",
+        VolatilePush, Evicted, OpenConnections, Renew, Renewed, Forward, Confirmed, Retired17 = "retired",
+        Retired18 = "retired", Retired19 = "retired", Change, Changed, Settled, Returned, Recall, Recalled, Yield, Yielded,
+        Introduction, HandshakeRejected, EncodedDirectory, UnsupportedLevel, Retired32 = "retired",
         UserSessionResponse, UnloggedPublish, UnloggedAnswer, UnloggedPush, LeaderCheck, LeaderCheckResponse,
         HubPushRetry, DelegateAnswer, DelegationDeclined, CoalescedHeartbeat, Identity, Disk, Status,
         VolatilePushFrom, VolatileInTerm, SessionQueryInTerm, Admin(frame), Segment(frame), ShardKey,
@@ -131,5 +133,5 @@ variants! {
         ChangeSettings, Publish, DeleteSession, DeleteSessionsOf, Backup(request), ResendDeadLetter,
         DiscardDeadLetter,
     }
-    BackupRequest { Describe, Barrier, Export, Restore, RequireAnnotations, }
+    BackupRequest { Describe, Barrier, Export, Restore, }
 }

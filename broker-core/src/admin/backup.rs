@@ -20,8 +20,6 @@ pub enum BackupRequest {
     Export(ExportRequest),
     /// Results in [`BackupResponse::Restore`].
     Restore(ShardId, RestoreOp),
-    /// Like `Describe`, but fails unless all members can store arrival times and queued QoS 0 messages.
-    RequireAnnotations,
 }
 
 /// The result of a [`BackupRequest`].

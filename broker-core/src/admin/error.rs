@@ -47,9 +47,8 @@ impl fmt::Display for AdminError {
             AdminError::Conflict => f.write_str("the settings were changed concurrently; try again"),
             AdminError::SettingsFull => write!(
                 f,
-                "the replicated settings would exceed their limit: {} MiB in total, or {} MiB in one change \
-                 or while a member runs an older version; remove unused users, rules or bans, or keep users \
-                 in a password file",
+                "the replicated settings would exceed their limit: {} MiB in total, or {} MiB in one change; \
+                 remove unused users, rules or bans, or keep users in a password file",
                 SETTINGS_TOTAL_BYTES_MAX >> 20,
                 SETTINGS_BYTES_MAX >> 20
             ),

@@ -5,7 +5,6 @@
 
 use crate::admin::Settings;
 use crate::base::backlog_policy::{BacklogOptions, Headroom};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, is_archive};
 use crate::base::time::{Duration, Instant};
 use crate::shard::backlog::{BacklogOp, weight};
@@ -76,8 +75,7 @@ impl<'a> NodeBacklog<'a> {
         headroom: Headroom,
         settings: &Settings,
     ) -> Option<BacklogOp> {
-        let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
-        let budgets = self.budgets.filter(|_| applies);
+        let budgets = self.budgets.filter(|_| is_limited(state));
         let mut full = budgets.map_or_else(Vec::new, |budgets| self.full_sessions(state, headroom, budgets));
         for session in state.stopped_archives(settings) {
             if let Err(index) = full.binary_search(&session) {

@@ -42,7 +42,8 @@ pub trait Inspect {
     }
 
     /// Whether this member's link to `node`, which may be the member itself, is up and has no frame left to
-    /// send or to handle. False for a standalone node.
+    /// send or to handle. False for a standalone node, and before the cluster has the feature level for
+    /// serving clients.
     fn is_drained_towards(&self, _node: NodeId, _gateway: &Gateway) -> bool {
         false
     }

@@ -2,7 +2,6 @@
 //! the log, so their [cursors](crate::shard::retained_cursors) are kept here and not in the shard's state.
 
 use super::SHARD;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Offset, Position};
 use crate::event::DropReason;
 use crate::gateway::Gateway;
@@ -42,7 +41,7 @@ impl LocalRetained {
     ) {
         let (subscriber, now) = (Subscriber { conn, subscription }, gateway.wall());
         // Federated peers and bridges get all messages at once, as their durable sessions do.
-        if !gateway.conns.is_client(conn) || state.level() < FeatureLevel::RETAINED_CURSORS {
+        if !gateway.conns.is_client(conn) {
             return state.retained(&filter, now, |message| subscriber.deliver(message, gateway));
         }
         if let Some(offsets) = state.retained_source().single_batch(&filter) {

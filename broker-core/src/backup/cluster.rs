@@ -117,20 +117,6 @@ pub(super) async fn describe(cluster: &mut impl Cluster) -> Result<Topology, Cal
     }
 }
 
-/// Fails unless the cluster can store arrival times and queued QoS 0 messages.
-pub(super) async fn require_annotations(cluster: &mut impl Cluster) -> Result<(), CallError> {
-    match retry(cluster, async |cluster| cluster.call(BackupRequest::RequireAnnotations).await).await {
-        // An older node cannot decode the request.
-        Err(error @ (CallError::Node(AdminError::NotUpgraded) | CallError::Fatal(_))) => {
-            Err(CallError::Fatal(format!(
-                "nothing was restored: the backup has arrival times or queued QoS 0 messages, which need \
-                 feature level 4; upgrade all members of the target first (the node answered: {error})"
-            )))
-        }
-        result => result.map(drop),
-    }
-}
-
 pub(super) fn percent(done: u64, total: u64) -> u8 {
     done.saturating_mul(100).checked_div(total).map_or(100, |percent| percent.min(100) as u8)
 }

@@ -1,12 +1,10 @@
 //! Sends the items of a restore to the shards in batches, and skips those that a shard has applied
 //! in an earlier attempt.
 
-use super::cluster::{CallError, Cluster, Retries, retry};
+use super::cluster::{CallError, Cluster, retry};
 use super::error::BackupError;
-use crate::admin::AdminError;
 use crate::admin::backup::{BackupRequest, BackupResponse};
 use crate::base::ids::ShardId;
-use crate::codec::packet::QoS;
 use crate::shard::admin::restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
 
 /// The approximate size of a batch, which becomes one log entry.
@@ -75,28 +73,11 @@ impl Loader {
         }
         let (first, items) = (batch.first, std::mem::take(&mut batch.items));
         (batch.first, batch.bytes) = (first + items.len() as u64, 0);
-        let mut retries = Retries::default();
-        loop {
-            let status =
-                submit(cluster, shard, RestoreOp::Load { backup, first, items: items.clone() }).await?;
-            let progress = status.progress.filter(|progress| progress.backup == backup);
-            let applied =
-                progress.and_then(|it| it.items.checked_sub(first)).ok_or(BackupError::Refused(shard))?;
-            match usize::try_from(applied).ok().and_then(|applied| items.get(applied)) {
-                None => return Ok(()),
-                // A new cluster raises its own feature level first, and that of each shard a moment later.
-                Some(refused) if has_queued_qos0(refused) => {
-                    retries.after(CallError::Node(AdminError::NotUpgraded), cluster).await?;
-                }
-                Some(_) => return Err(BackupError::Refused(shard)),
-            }
-        }
+        let end = batch.first;
+        let status = submit(cluster, shard, RestoreOp::Load { backup, first, items }).await?;
+        let is_loaded = status.progress.is_some_and(|it| it.backup == backup && it.items >= end);
+        if is_loaded { Ok(()) } else { Err(BackupError::Refused(shard)) }
     }
-}
-
-/// Whether `item` queues a QoS 0 message, which a shard refuses below feature level 4.
-fn has_queued_qos0(item: &RestoreItem) -> bool {
-    matches!(item, RestoreItem::Queued { deliveries, .. } if deliveries.iter().any(|it| it.qos == QoS::AtMostOnce))
 }
 
 /// Commits `op` in `shard`, with retries.

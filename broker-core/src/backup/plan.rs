@@ -28,8 +28,6 @@ pub(super) type Items = Vec<(ShardId, RestoreItem)>;
 pub(super) struct Plan {
     pub(super) summary: Summary,
     layout: Layout,
-    /// Whether the backup has arrival times or queued QoS 0 messages.
-    pub(super) has_annotations: bool,
     /// The ID of the first restored session of each shard.
     pub(super) first_sessions: Vec<Incarnation>,
 }
@@ -61,17 +59,6 @@ pub fn verify(input: impl Read, on_progress: impl FnMut(u64)) -> Result<Summary,
     Plan::new(Reader::new(input)?, Placement::new(1), on_progress).map(|plan| plan.summary)
 }
 
-/// Whether `record` needs feature level 4. Older versions ignore an annotation without a time.
-fn is_annotated(record: &Record) -> bool {
-    match record {
-        Record::Queued { message, deliveries } => {
-            message.arrived_at().is_some() || deliveries.iter().any(|it| it.qos == QoS::AtMostOnce)
-        }
-        Record::Retained(message) => message.arrived_at().is_some(),
-        Record::Session(_) | Record::Will(_) | Record::Inbound { .. } | Record::Release { .. } => false,
-    }
-}
-
 impl Plan {
     /// Reads and checks the whole backup. `on_progress` receives the number of bytes read.
     pub(super) fn new(
@@ -82,7 +69,6 @@ impl Plan {
         let source = Placement::new(reader.header().shards).with_key_levels(reader.header().key_levels);
         let homes = vec![0; placement.shards().into()];
         let mut layout = Layout { placement, source, sessions: BTreeMap::new(), homes, has_orphans: false };
-        let mut has_annotations = false;
         let mut client_ids = BTreeSet::new();
         while let Some(records) = reader.next_records()? {
             for record in &records {
@@ -90,12 +76,11 @@ impl Plan {
                 {
                     return Err(reader.damaged("two sessions have the same client identifier"));
                 }
-                has_annotations |= is_annotated(record);
                 layout.add(record).map_err(|why| reader.damaged(why))?;
             }
             on_progress(reader.bytes());
         }
-        Ok(Plan { summary: reader.into_summary(), layout, has_annotations, first_sessions: Vec::new() })
+        Ok(Plan { summary: reader.into_summary(), layout, first_sessions: Vec::new() })
     }
 
     /// Whether queue positions, and the packet identifiers derived from them, are preserved. That requires

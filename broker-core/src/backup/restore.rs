@@ -6,7 +6,7 @@
 //! 4. Start the timers and publish the wills, whose messages must follow the restored ones.
 //! 5. Let the shards accept clients.
 
-use super::cluster::{Cluster, Progress, describe, percent, require_annotations, retry};
+use super::cluster::{Cluster, Progress, describe, percent, retry};
 use super::error::BackupError;
 use super::file::Reader;
 use super::load::{Loader, submit};
@@ -51,9 +51,6 @@ pub async fn restore(
         |bytes| cluster.on_progress(Progress { step: "verifying", bytes, percent: percent(bytes, total) });
     let mut plan = Plan::new(reader, placement, on_progress)?;
     let backup = plan.summary.header.id;
-    if plan.has_annotations {
-        require_annotations(cluster).await?;
-    }
 
     let progress = begin(cluster, placement, backup).await?;
     plan.first_sessions = progress.iter().map(|shard| shard.first_session).collect();

@@ -4,7 +4,9 @@
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
 //!
-//! Levels 1 to 6 are released, and must not change. New formats belong to level 7.
+//! Levels 1 to 6 are released, and must not change. New formats belong to level 7. Clients are served only from
+//! [`FeatureLevel::OLDEST_SERVED`] on. The capabilities of lower levels matter only where stored entries are
+//! decoded or replayed, which must give the same state as it did in the release that wrote them.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -21,25 +23,18 @@ impl FeatureLevel {
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
     // Use `SECOND` to `SEVENTH` only in tables of format versions. Feature checks use the named constants.
-    const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
+    pub(crate) const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     pub(crate) const FIFTH: FeatureLevel = FeatureLevel(5);
     pub(crate) const SIXTH: FeatureLevel = FeatureLevel(6);
     pub(crate) const SEVENTH: FeatureLevel = FeatureLevel(7);
 
-    /// A member records each of its starts, and stays fenced once its data is known to be rolled back.
-    /// Depends on the binaries, not on the cluster's level.
-    pub(crate) const START_HISTORY: FeatureLevel = FeatureLevel::FIFTH;
-    /// A new leader tells a lost message segment from an obsolete one. Depends only on its own binary.
-    pub(crate) const LOST_SEGMENTS: FeatureLevel = FeatureLevel::FIFTH;
     /// A new federated peer gets no copy of a retained message that is still in its queue.
     pub(crate) const RETAINED_ONCE_PER_PEER: FeatureLevel = FeatureLevel::FIFTH;
 
     /// The WAL records the offset between the wall clock and shard time.
     pub(crate) const CLOCK_OFFSETS: FeatureLevel = FeatureLevel::SECOND;
-    /// One frame carries the heartbeats of all idle groups.
-    pub(crate) const COALESCED_HEARTBEATS: FeatureLevel = FeatureLevel::SECOND;
     /// A gateway can query whether a shard holds a QoS 2 packet identifier, without releasing it.
     pub(crate) const PACKET_ID_QUERIES: FeatureLevel = FeatureLevel::SECOND;
     /// Every stored or transmitted type has its own format version.
@@ -49,43 +44,25 @@ impl FeatureLevel {
 
     /// Replicated settings, exports and an administrator's operations on shards.
     pub(crate) const ADMINISTRATION: FeatureLevel = FeatureLevel::THIRD;
-    /// Shards verify the epoch of a bridge.
-    pub(crate) const BRIDGES: FeatureLevel = FeatureLevel::THIRD;
     /// Members compare their cluster ID and shard key, and fence a member that has lost its data.
     pub(crate) const CLUSTER_IDENTITY: FeatureLevel = FeatureLevel::THIRD;
-    /// Members report their disk space, and a full follower may drop appends.
-    pub(crate) const DISK_STATUS: FeatureLevel = FeatureLevel::THIRD;
-    /// A frame can carry several frames, or several pushes that share their messages.
-    pub(crate) const FRAME_BATCHES: FeatureLevel = FeatureLevel::THIRD;
     /// A migrated session keeps all its subscriptions, and restarts its expiry.
     pub(crate) const LOSSLESS_MIGRATION: FeatureLevel = FeatureLevel::THIRD;
     /// The replica count and a member's address can change.
     pub(crate) const MEMBER_CHANGES: FeatureLevel = FeatureLevel::THIRD;
-    /// Members report their links and the groups that they lead.
-    pub(crate) const MEMBER_STATUS: FeatureLevel = FeatureLevel::THIRD;
     /// Long queues are stored in message segments.
     pub(crate) const MESSAGE_SEGMENTS: FeatureLevel = FeatureLevel::THIRD;
     /// One entry carries the delivery progress of several sessions.
     pub(crate) const PROGRESS_BATCHES: FeatureLevel = FeatureLevel::THIRD;
-    /// QoS 0 frames carry the leader's term and the publisher's connection, so that stale ones are fenced.
-    pub(crate) const QOS0_FENCING: FeatureLevel = FeatureLevel::THIRD;
     /// Shards store the read permissions of shared subscribers, and a subscriber can decline a message.
     pub(crate) const READ_RULES: FeatureLevel = FeatureLevel::THIRD;
     /// No Local also applies to the retained messages of a subscription.
     pub(crate) const RETAINED_NO_LOCAL: FeatureLevel = FeatureLevel::THIRD;
     /// Only the first levels of a topic select its shard.
     pub(crate) const SHARD_KEYS: FeatureLevel = FeatureLevel::THIRD;
-    /// A gateway's query for a session carries the Raft term of the leader that it is meant for.
-    pub(crate) const SESSION_QUERY_TERMS: FeatureLevel = FeatureLevel::THIRD;
 
     /// Messages carry their arrival time, and can be queued with QoS 0.
     pub(crate) const ANNOTATIONS: FeatureLevel = FeatureLevel::FOURTH;
-    /// Shard leadership is transferred away from members whose link to each other is broken.
-    pub(crate) const BROKEN_LINKS: FeatureLevel = FeatureLevel::FOURTH;
-    /// The topics below `$dead-letter` are reserved for the messages that bridges could not forward.
-    pub(crate) const DEAD_LETTER: FeatureLevel = FeatureLevel::FOURTH;
-    /// Members report their disk latency.
-    pub(crate) const DISK_LATENCY: FeatureLevel = FeatureLevel::FOURTH;
     /// A shard's queue for a gateway's clean sessions (hub queue) applies backpressure instead of dropping.
     pub(crate) const LOSSLESS_HUB_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
     /// The long queue of an ended session is freed incrementally instead of all at once.
@@ -99,10 +76,6 @@ impl FeatureLevel {
     pub(crate) const EAGER_EXPIRY: FeatureLevel = FeatureLevel::FOURTH;
     /// Leaders record in the Raft log which sessions have exceeded their share of a node's disk.
     pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
-    /// A gateway can ask a shard's leader to confirm that it has sent a session's queued messages.
-    pub(crate) const FEED_FLUSH: FeatureLevel = FeatureLevel::FOURTH;
-    /// Links carry large frames in chunks, and a leader renews a lease before the gateway's first request.
-    pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;
     /// The retained messages of a subscription may exceed the limits of a session's queue.
     pub(crate) const PACED_RETAINED: FeatureLevel = FeatureLevel::FOURTH;
     /// Members run the bridges and use the alert destinations in the replicated settings.
@@ -116,8 +89,6 @@ impl FeatureLevel {
     pub(crate) const SUSPENSIONS: FeatureLevel = FeatureLevel::FIFTH;
     /// Snapshots have the slots of queues and the indexes of message segments in compressed columns.
     pub(crate) const COMPRESSED_INDEXES: FeatureLevel = FeatureLevel::FIFTH;
-    /// A member whose disk is often slow transfers its leaderships, and its peers do not return them.
-    pub(crate) const SLOW_DISK_TRANSFERS: FeatureLevel = FeatureLevel::FIFTH;
     /// A majority of the replicas decides the length of a downtime, and can correct it after the restart.
     pub(crate) const CLOCK_AGREEMENT: FeatureLevel = FeatureLevel::FIFTH;
     /// The shards divide the window of a shared subscription's member among them.
@@ -129,21 +100,13 @@ impl FeatureLevel {
     pub const MESSAGE_MARKS: FeatureLevel = FeatureLevel::FIFTH;
     /// QoS 0 is also queued for bridges, and for groups whose members all subscribe with QoS 0.
     pub(crate) const QOS0_FOR_ALL_QUEUES: FeatureLevel = FeatureLevel::FIFTH;
-    /// Replicas defer the syncs that nobody waits for.
-    pub(crate) const DEFERRED_SYNCS: FeatureLevel = FeatureLevel::FIFTH;
     /// The shard of a filter answers a SUBSCRIBE that changes no subscription.
     pub(crate) const RESUBSCRIPTIONS: FeatureLevel = FeatureLevel::FIFTH;
     /// Shards publish the presence events, and record the messages on which sessions are stuck.
     pub(crate) const CONNECTION_REPORTS: FeatureLevel = FeatureLevel::FIFTH;
 
-    /// A leader delivers the QoS 0 messages in flight before it transfers its leadership.
-    pub(crate) const DRAINED_TRANSFERS: FeatureLevel = FeatureLevel::SIXTH;
     /// The correction of a downtime spares the messages from between two outages in quick succession.
     pub(crate) const REPEATED_OUTAGES: FeatureLevel = FeatureLevel::SIXTH;
-    /// The CONNECT of a client that has hung up does not take over a later connection at another node.
-    pub(crate) const SESSION_QUERY_AGES: FeatureLevel = FeatureLevel::SIXTH;
-    /// Logged QoS 0 messages without a connected subscriber share a later sync.
-    pub(crate) const DEFERRED_QOS0: FeatureLevel = FeatureLevel::SIXTH;
     /// A bridge forwards a deletion in place of a retained message that has expired in its queue.
     pub(crate) const BRIDGED_EXPIRY: FeatureLevel = FeatureLevel::SIXTH;
     /// A recording subscription queues QoS 0, keeps expired messages, and is told of dropped ones.
@@ -151,8 +114,6 @@ impl FeatureLevel {
     /// Members keep copies of the archive.
     #[doc(hidden)]
     pub const ARCHIVE: FeatureLevel = FeatureLevel::SIXTH;
-    /// A message from another site's bridge can keep its arrival time.
-    pub(crate) const ORIGIN_TIMES: FeatureLevel = FeatureLevel::SIXTH;
     /// A rule for silent topics can exclude topics.
     #[doc(hidden)]
     pub const WATCH_EXCLUSIONS: FeatureLevel = FeatureLevel::SIXTH;
@@ -183,6 +144,23 @@ impl FeatureLevel {
     /// The level's number, starting at 1.
     pub const fn number(self) -> u16 {
         self.0
+    }
+
+    /// Explains why a node whose binary supports up to this level cannot be a member of a cluster that
+    /// requires `required`, and how to upgrade it.
+    pub fn describe_refusal(self, required: FeatureLevel) -> String {
+        if self >= FeatureLevel::OLDEST_SERVED {
+            return format!(
+                "the installed binary supports feature levels up to {self}, but the cluster uses feature \
+                 level {required}; upgrade the node to the version that the other members run"
+            );
+        }
+        format!(
+            "the installed binary supports feature levels up to {self}, and this release links only to \
+             members that support level {}; either stop all members, upgrade them and start them again, or \
+             first upgrade them one by one to release c8cb122c (docs/guide/operations.md#upgrade-quorate)",
+            FeatureLevel::OLDEST_SERVED
+        )
     }
 }
 

@@ -3,7 +3,6 @@
 use super::members::Members;
 use super::port::{SocketCommand, SocketId};
 use crate::architecture::Architecture;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::time::Instant;
 use crate::gateway::Gateway;
 use crate::ids::NodeId;
@@ -43,10 +42,6 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub(super) fn has_dead_letter_store(&self) -> bool {
-        self.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::DEAD_LETTER)
-    }
-
     /// Borrows the gateway mutably, and flags that this event-loop turn must process the resulting work.
     pub(super) fn dirty_gateway(&mut self) -> &mut Gateway {
         self.shared.has_local_work = true;

@@ -102,8 +102,7 @@ impl DeadLetterWriter {
             self.prune_at = remaining.then_some(cx.now + COMMIT_DELAY);
         }
         for (packet, publish, is_new) in std::mem::take(&mut self.unsubmitted) {
-            let has_space =
-                cx.has_dead_letter_store() && self.reserve(bridge, publish.payload.len() as u64, cx);
+            let has_space = self.reserve(bridge, publish.payload.len() as u64, cx);
             let Some(entry) = self.recent.get_mut(&packet) else { continue };
             if is_new {
                 self.last_id = (self.last_id + 1).max(cx.gateway.wall().as_millis() * 1_000);

@@ -7,7 +7,6 @@ use super::config::Rule;
 use super::context::Context;
 use super::members::{Filters, SessionReport};
 use crate::architecture::Architecture;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{Duration, Instant};
 use crate::ids::NodeId;
 use crate::shard::ShardState;
@@ -49,13 +48,8 @@ impl Election {
         }
         self.poll_at = cx.now + POLL_INTERVAL;
         let detached_since = self.detached_since.take().unwrap_or(cx.now);
-        let is_supported =
-            cx.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::BRIDGES);
         let home = home_shard(cx.routing, session);
-        if !is_supported
-            || !cx.gateway.admission.accepts_bridges()
-            || home.is_some_and(ShardState::is_restoring)
-        {
+        if !cx.gateway.admission.accepts_bridges() || home.is_some_and(ShardState::is_restoring) {
             return Decision::Wait;
         }
         let members = &cx.shared.members[session];

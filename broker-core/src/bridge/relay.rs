@@ -33,8 +33,6 @@ pub(super) struct Endpoints<'a> {
     pub(super) counters: &'a mut BridgeCounters,
     pub(super) warnings: &'a mut Warnings,
     pub(super) isolation: &'a mut Isolation,
-    /// Whether all members reserve the `$dead-letter` topics. Until then, a client could forge a dead letter.
-    pub(super) has_dead_letter_store: bool,
     pub(super) dead_letters: &'a mut DeadLetterWriter,
     /// The exchange whose acknowledgement the remote broker has withheld, and its description.
     pub(super) stall: &'a mut Option<(PacketId, String)>,

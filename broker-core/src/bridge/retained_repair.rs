@@ -5,7 +5,6 @@
 //! typical pair is a device's will "offline" with QoS 1, followed by "online" with QoS 0.
 
 use super::context::Context;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{Duration, Instant};
 use crate::codec::QoS;
 use crate::codec::packet::{Publish, PublishProperties};
@@ -181,8 +180,7 @@ fn correction(
     let message = current(&topic, state, cx)?;
     let is_needed = match suspicion {
         Suspicion::Overtaken { empty_from } => {
-            let is_queued = message.qos > QoS::AtMostOnce
-                || (message.queues_qos0() && state.level() >= FeatureLevel::QOS0_FOR_ALL_QUEUES);
+            let is_queued = message.qos > QoS::AtMostOnce || message.queues_qos0();
             !(is_queued || (message.payload.is_empty() && empty_from.is_some_and(|at| at <= cx.now)))
         }
         // Without a message, this replica may just not have applied the echo yet. QoS 2 must not be repeated.

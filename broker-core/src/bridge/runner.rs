@@ -446,7 +446,6 @@ impl Runner {
             counters: &mut self.counters,
             warnings: &mut self.warnings,
             isolation: &mut self.isolation,
-            has_dead_letter_store: cx.has_dead_letter_store(),
             dead_letters: &mut self.dead_letters,
             stall: &mut self.stall,
             last_drop: &mut last_drop,

@@ -258,7 +258,7 @@ impl Relaying {
                     }
                 }
                 Packet::Publish(mut publish) => {
-                    if ends.has_dead_letter_store && unwrap_resent(&mut publish) {
+                    if unwrap_resent(&mut publish) {
                         marker!(BridgeDeadLetterResent);
                         ends.isolation.forget_rejections(&publish.topic);
                         // An old message must not replace the remote broker's newer retained one.

@@ -8,7 +8,6 @@ use crate::admin::{
 };
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
@@ -218,9 +217,6 @@ impl Node {
                     Op::Connection(Box::new(ConnectionOp::Skip { session, position })),
                 )]
             }
-            Command::MarkArchive { .. } if self.gateway.turn().annotator.level < FeatureLevel::ARCHIVE => {
-                return Err(AdminError::NotUpgraded);
-            }
             Command::MarkArchive { shard, session, token } => {
                 vec![to_shard(shard, AdminOp::MarkArchive { session, token })]
             }
@@ -236,12 +232,7 @@ impl Node {
                     AdminOp::DeleteOwnedSession { client_id, user },
                 )]
             }
-            Command::Backup(BackupRequest::RequireAnnotations)
-                if !self.gateway.turn().annotator.is_supported() =>
-            {
-                return Err(AdminError::NotUpgraded);
-            }
-            Command::Backup(BackupRequest::Describe | BackupRequest::RequireAnnotations) => {
+            Command::Backup(BackupRequest::Describe) => {
                 let topology = Topology {
                     shards: placement.shards(),
                     key_levels: placement.key_levels(),

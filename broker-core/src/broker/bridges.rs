@@ -3,7 +3,6 @@
 use super::Node;
 use crate::api::{Broker, Output};
 use crate::architecture::admin::AdminBackend;
-use crate::base::feature_level::FeatureLevel;
 use crate::bridge::Bridges;
 use crate::bridge::config::BridgeConfig;
 use crate::bridge::members::MemberReport;
@@ -84,12 +83,10 @@ pub fn statuses(broker: &dyn Broker) -> Vec<BridgeStatus> {
 
 impl Node {
     /// Refuses `conn` if it is another site's bridge and this site's identity, needed for loop detection, is
-    /// not known yet. A cluster below the bridges' feature level has no identity and cannot form a loop.
+    /// not known yet.
     pub(super) fn check_remote_bridge(&mut self, conn: ConnId) {
         self.update_site();
-        if !self.bridges.is_empty()
-            || self.routing.directory().is_some_and(|directory| directory.level() >= FeatureLevel::BRIDGES)
-        {
+        if !self.bridges.is_empty() || self.routing.directory().is_some() {
             self.gateway.refuse_bridge_without_site(conn);
         }
     }

@@ -67,6 +67,6 @@ impl Node {
             let messages = self.gateway.presence().take();
             self.routing.report(messages, &self.gateway);
         }
-        is_due || self.gateway.hand_over_presence()
+        is_due
     }
 }

@@ -56,14 +56,9 @@ impl Gateway {
 }
 
 impl Annotator {
-    /// Whether times are recorded. The bridges of older versions would forward a time as a Topic Alias.
+    /// Whether times are recorded.
     pub(crate) fn is_enabled(&self) -> bool {
-        self.options.is_some() && self.is_supported()
-    }
-
-    /// Whether all members can store annotations.
-    pub(crate) fn is_supported(&self) -> bool {
-        self.level >= FeatureLevel::ANNOTATIONS
+        self.options.is_some()
     }
 
     /// Follows a step of the system clock, which the clock for expiry ignores.
@@ -91,8 +86,7 @@ impl Annotator {
     /// Annotates a message that arrives now.
     #[inline]
     pub(crate) fn on_arrival(&self, message: &mut Message, wall: WallTime) {
-        // The flag for QoS 0 does not wait for the level, which a shard may reach before this gateway.
-        self.annotate(message, self.is_enabled().then(|| self.system_time(wall)));
+        self.annotate(message, Some(self.system_time(wall)));
         self.upgrade(message);
     }
 
@@ -101,7 +95,7 @@ impl Annotator {
     #[inline]
     pub(super) fn on_publish(&self, message: &mut Message, from: &Conn, wall: WallTime) -> bool {
         if from.is_peer {
-            self.on_forwarded(message, from, wall);
+            self.on_forwarded(message, wall);
             return true;
         }
         self.on_arrival(message, wall);
@@ -118,7 +112,7 @@ impl Annotator {
         }
         // A shard compares the time at which an echo has arrived here with the time of this site's last write.
         let is_echo = matches!(Resent::of(&message.properties), Some(Resent::Echo { .. }));
-        if self.level >= FeatureLevel::ORIGIN_TIMES && !is_echo {
+        if !is_echo {
             message.annotate(Annotation { arrived_at: Some(arrived_at), queues_qos0: message.queues_qos0() });
             if message.retain {
                 message.mark_origin_time();
@@ -127,8 +121,7 @@ impl Annotator {
         true
     }
 
-    /// Annotates a will message, which is timestamped on publication. Older versions ignore an
-    /// annotation without a time, so the clients that connect during an upgrade are covered too.
+    /// Annotates a will message, which is timestamped on publication.
     pub(super) fn on_will(&self, message: &mut Message) {
         self.annotate(message, None);
         self.upgrade(message);
@@ -185,10 +178,8 @@ impl Annotator {
         })
     }
 
-    fn on_forwarded(&self, message: &mut Message, from: &Conn, wall: WallTime) {
+    fn on_forwarded(&self, message: &mut Message, wall: WallTime) {
         let arrived_at = match message.properties.user.pop_if(|(name, _)| *name == ARRIVAL_PROPERTY) {
-            // An older version forwards a forged property, and does not tell how long a message has waited.
-            _ if !from.supports_annotations => None,
             Some((_, millis)) => millis.parse().ok().map(WallTime::from_millis),
             None => Some(self.system_time(wall)),
         };
@@ -212,7 +203,6 @@ impl Annotator {
                 .iter()
                 .chain(&self.added_upgrades)
                 .any(|filter| filter.matches(&message.topic))
-            && self.level >= FeatureLevel::MESSAGE_MARKS
         {
             message.qos = QoS::AtLeastOnce;
             message.mark_upgraded();

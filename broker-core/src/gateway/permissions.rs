@@ -11,7 +11,7 @@ use crate::auth::{Decision, Permissions, login_name};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
-use crate::shard::{Attachment, Owner, ReadRules};
+use crate::shard::ReadRules;
 use std::sync::Arc;
 
 impl Gateway {
@@ -73,20 +73,6 @@ impl Gateway {
             Some(ConnState::Attaching(attaching)) => attaching.permissions = permissions,
             _ => {}
         }
-    }
-
-    /// Reports the read permissions of all connections. Called when the cluster reaches the feature
-    /// level that stores them.
-    pub(crate) fn report_all_read_rules(&mut self) {
-        for id in self.conns.ids() {
-            self.client(id).into_iter().for_each(|mut client| client.report_read_rules());
-        }
-    }
-
-    /// Lists the sessions connected to this node, with their users.
-    pub fn users(&self) -> Vec<(Attachment, Owner)> {
-        let established = self.conns.iter().filter_map(|(_, conn)| conn.established());
-        established.map(|connected| (connected.session, Owner::clone(&connected.user))).collect()
     }
 }
 

@@ -42,7 +42,8 @@ pub struct FeatureLevels {
     pub oldest: FeatureLevel,
     /// The highest supported feature level.
     pub newest: FeatureLevel,
-    /// The cluster's feature level, according to the member's copy of the directory.
+    /// The level that the member requires of its peers: that of its copy of the directory, and at least
+    /// [`FeatureLevel::OLDEST_SERVED`].
     pub used: FeatureLevel,
 }
 

@@ -6,7 +6,7 @@
 //!
 //! | identifiers | audience |
 //! |---|---|
-//! | none | all subscriptions; sent by older versions and by the other architectures |
+//! | none | all subscriptions; sent by the other architectures, and stored by releases below feature level 3 |
 //! | [`NON_SHARED`] | the non-shared subscriptions and the retained store |
 //! | [`GROUP`], then the code points of `1,3 $share/g/a` | that group; nodes 1 and 3 were earlier senders |
 
@@ -79,7 +79,7 @@ pub(crate) fn packet_bytes_max(limits: &Limits) -> u32 {
 }
 
 /// The Subscription Identifiers to send to a peer. Repeats of [`NON_SHARED`] from overlapping subscriptions
-/// are removed. An older version gets none, because it would close the link.
+/// are removed. The peers of the other architectures get none.
 pub(crate) fn for_link(ids: &[u32], is_supported: bool) -> &[u32] {
     match ids {
         _ if !is_supported => &[],

@@ -29,9 +29,9 @@ const STANDBY_DELAY: Duration = Duration::from_millis(20);
 const CHOICE_ENTRIES: u64 = 256;
 
 impl RaftGroup {
-    /// Sets whether all members understand deferrable appends.
-    pub(crate) fn enable_deferred_syncs(&mut self, is_enabled: bool) {
-        self.syncs.is_enabled = is_enabled;
+    /// Lets this group defer syncs. The meta group does not.
+    pub(crate) fn enable_deferred_syncs(&mut self) {
+        self.syncs.is_enabled = true;
     }
 
     /// Sets whether the messages that follow allow this replica to defer its sync.

@@ -54,10 +54,10 @@ impl RaftGroup {
         }
     }
 
-    /// Sets whether leadership transfers wait for [`RaftGroup::start_pending_transfer`]. Proposals are still
+    /// Makes leadership transfers wait for [`RaftGroup::start_pending_transfer`]. Proposals are still
     /// accepted until then.
-    pub(crate) fn delay_transfers(&mut self, delays_transfers: bool) {
-        self.delays_transfers = delays_transfers;
+    pub(crate) fn delay_transfers(&mut self) {
+        self.delays_transfers = true;
     }
 
     /// The target of the leadership transfer that waits for [`RaftGroup::start_pending_transfer`].

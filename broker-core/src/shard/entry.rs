@@ -433,20 +433,6 @@ impl DeliveryStep {
         matches!(self, DeliveryStep::Locked | DeliveryStep::Requeue | DeliveryStep::Unlock)
     }
 
-    /// Adapts the delivery outcomes `steps` to the cluster's feature level. Below level 3, a shard
-    /// cannot reassign a shared subscription's declined message to another member, so `Declined`
-    /// becomes `Done`.
-    pub(crate) fn at_level(
-        level: FeatureLevel,
-        mut steps: Vec<(Position, DeliveryStep)>,
-    ) -> Vec<(Position, DeliveryStep)> {
-        if level < FeatureLevel::READ_RULES {
-            let declined = steps.iter_mut().filter(|(_, step)| *step == DeliveryStep::Declined);
-            declined.for_each(|(_, step)| *step = DeliveryStep::Done);
-        }
-        steps
-    }
-
     /// The step for a dropped message. A QoS 2 message that may have been sent still needs a
     /// PUBREL, because the client may have answered with PUBREC and be holding the packet
     /// identifier. A client that never got the message answers the PUBREL with PUBCOMP too, so the

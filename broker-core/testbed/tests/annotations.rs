@@ -6,7 +6,7 @@ use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::admin::{Command, Message};
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use broker_core::internal::backlog::Overflow;
-use broker_core::{FeatureLevel, Federation, Forward, RoutingPolicy};
+use broker_core::{Federation, Forward, RoutingPolicy};
 use quorate_testbed::prelude::*;
 use std::ops::Range;
 
@@ -200,38 +200,12 @@ fn the_time_is_omitted_if_it_exceeds_the_maximum_packet_size() {
 }
 
 #[test]
-fn an_older_feature_level_has_neither_times_nor_queued_qos0() {
-    let mut bed = recording(THREE, |config| config.max_level = FeatureLevel::new(3));
-    add_logger(&mut bed, 1, "lab/#", QOS1);
-    let sensor = bed.connect_with(with_will(Will { qos: QOS0, ..will("lab/a", "will", 0) }, clean("sensor")));
-    bed.publish(sensor, message("lab/a", "21.5"));
-    bed.drop_connection(sensor);
-    bed.advance(WAIT);
-    let properties: Vec<_> = resume(&mut bed, 1).into_iter().map(|it| it.properties).collect();
-    assert_eq!(properties, [PublishProperties::default()]);
-}
-
-#[test]
 fn a_migrating_session_takes_its_qos0_backlog_along() {
     let mut bed = recording(THREE, routes);
     add_logger(&mut bed, 2, "lab/#", QOS1);
     let time = measure(&mut bed, 0..50);
     bed.advance(WAIT);
     assert_readings(&resume(&mut bed, 3), 0..50, time);
-}
-
-#[test]
-fn an_older_federated_peer_gets_no_qos0_backlog_and_no_times() {
-    let mut bed = recording(THREE, routes);
-    bed.config.messages = None;
-    bed.restart_node(3);
-    bed.advance(WAIT);
-    add_logger(&mut bed, 2, "lab/#", QOS1);
-    measure(&mut bed, 0..5);
-    assert_eq!(resume(&mut bed, 3), []);
-    let frames = bed.capture(|bed| _ = measure(bed, 0..1));
-    let has = |text| frames.iter().any(|frame| String::from_utf8_lossy(&frame.bytes).contains(text));
-    assert!(has("lab/heat") && !has(ARRIVAL_PROPERTY));
 }
 
 #[test]
@@ -248,24 +222,6 @@ fn a_message_that_waits_for_a_federated_peer_keeps_its_time() {
     bed.rejoin(3);
     bed.advance(WAIT);
     assert_eq!([1, 2, 3].map(|node| retained_time(&bed, node)), [Some(time); 3]);
-}
-
-#[test]
-fn a_restore_below_level_4_fails_before_it_begins() {
-    for (shape, is_queued) in [(SINGLE, false), (THREE, true)] {
-        let mut bed = recording(SINGLE, |_| {});
-        if is_queued {
-            add_logger(&mut bed, 1, "lab/#", QOS1);
-            measure(&mut bed, 0..1);
-        } else {
-            let sensor = bed.connect_with(clean("sensor"));
-            bed.publish(sensor, retained("lab/heat", "21.5"));
-        }
-        let mut target = recording(shape, |config| config.max_level = FeatureLevel::new(3));
-        let error = target.restore(&bed.backup()).expect_err("the level is too low").to_string();
-        assert!(error.contains("feature level 4"), "{error}");
-        add_logger(&mut target, 1, "lab/#", QOS1);
-    }
 }
 
 /// Starts to migrate the logger from node 2 to node 3. The chunk is sent, and stays in flight.

@@ -223,30 +223,29 @@ fn the_longest_queue_filter_is_routed() {
     assert_eq!(shares(bed, [member]), [1]);
 }
 
-/// Clears the feature bit of `Hello`, so that each node treats its peers as an older version.
-fn as_released(frame: Bytes) -> Bytes {
+/// Clears the feature bit of `Hello`, so that each node takes its peers for a release of feature level 2.
+fn without_features(frame: Bytes) -> Bytes {
     match frame[..] {
         [32, 0, counter, ..] => [&[32, 0, counter & 0x7f], &frame[12..]].concat().into(),
-        [32, 12, ..] => panic!("an older peer cannot decode `Groups`"),
         _ => frame,
     }
 }
 
 #[test]
-fn an_upgrade_keeps_queued_messages_and_ends_the_duplicates() {
+fn an_older_peer_is_refused_and_its_messages_wait_for_its_upgrade() {
     let bed = &mut stopped();
-    bed.network.rewrite = Some(as_released);
     bed.restart();
-    let ([_, three], publisher) = ([2, 3].map(|node| member(bed, node)), connect(bed, 1, "p"));
-    bed.network.delayed = Some((1, 2));
-    publish(bed, publisher, 6, QOS2, true);
-    assert_eq!(shares(bed, [three]), [6]);
+    member(bed, 2);
     bed.advance(Duration::from_secs(5));
-
-    (bed.network.delayed, bed.network.rewrite) = (None, None);
+    bed.network.rewrite = Some(without_features);
     bed.restart();
-    let (members, publisher) = ([connect(bed, 2, "m2"), connect(bed, 3, "m3")], connect(bed, 1, "p"));
-    assert_eq!(shares(bed, members), [6, 0]);
+    assert_eq!(bed.count_events(|event| matches!(event, Event::PeerProgramTooOld { .. })), 6);
+    let (two, publisher) = (connect(bed, 2, "m2"), connect(bed, 1, "p"));
     publish(bed, publisher, 6, QOS2, true);
-    assert_eq!(shares(bed, members), [3, 3]);
+    assert_eq!(shares(bed, [two]), [0]);
+
+    bed.network.rewrite = None;
+    bed.restart();
+    let two = connect(bed, 2, "m2");
+    assert_eq!(shares(bed, [two]), [6]);
 }

@@ -254,16 +254,11 @@ fn backlog_survives_a_backup() {
 
 #[test]
 fn upgrade_moves_the_shares_of_absent_members_to_the_group() {
-    for shape in [SINGLE, THREE] {
-        let (mut bed, sensor) = start(Config { max_level: FeatureLevel::new(3), ..Config::new(shape) });
-        publish_readings(&mut bed, sensor, 0..100);
-        bed.config.max_level = FeatureLevel::NEWEST;
-        for node in shape.nodes() {
-            bed.restart_node(node);
-            bed.advance(WAIT);
-            bed.check();
-        }
-        let newcomer = join(&mut bed, "newcomer");
-        assert_eq!(received(&mut bed, newcomer), readings(0..100));
-    }
+    let (mut bed, sensor) = start(Config { max_level: FeatureLevel::new(3), ..Config::new(SINGLE) });
+    publish_readings(&mut bed, sensor, 0..100);
+    bed.config.max_level = FeatureLevel::NEWEST;
+    bed.restart();
+    bed.check();
+    let newcomer = join(&mut bed, "newcomer");
+    assert_eq!(received(&mut bed, newcomer), readings(0..100));
 }

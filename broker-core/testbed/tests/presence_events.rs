@@ -1,6 +1,5 @@
 //! The presence events below `$SYS`, read by the rule in `docs/guide/devices.md`.
 
-use broker_core::FeatureLevel;
 use broker_core::internal::activity::Diagnostics;
 use broker_core::internal::admin::Command;
 use broker_core::time::WallTime;
@@ -88,37 +87,16 @@ fn devices_that_die_in_a_power_cut_go_offline_also_after_a_snapshot() {
 
 #[test]
 fn devices_that_have_left_a_frozen_node_stay_online_when_it_wakes() {
-    for level in [FeatureLevel::new(4), FeatureLevel::NEWEST] {
-        let mut bed = watched(THREE, |config| config.max_level = level);
-        connect(&mut bed, 1, 0..DEVICES);
-        bed.while_suspended(1, |bed| {
-            bed.isolate(1);
-            bed.advance(Duration::from_secs(14));
-            connect(bed, 2, 0..DEVICES);
-        });
-        bed.rejoin(1);
-        bed.advance(Duration::from_secs(20));
-        assert_eq!(states(&mut bed), ["online"; DEVICES]);
-    }
-}
-
-#[test]
-fn devices_that_connect_during_an_upgrade_go_offline_with_their_node() {
-    let mut bed = watched(THREE, |config| config.max_level = FeatureLevel::new(4));
-    bed.config.max_level = FeatureLevel::NEWEST;
-    for node in 1..=3 {
-        bed.restart_node(node);
-        bed.advance(Duration::from_secs(5));
-        enable(&mut bed, true);
-        if node < 3 {
-            let devices = [DEVICES / 2..DEVICES, 0..DEVICES / 2];
-            connect(&mut bed, node, devices[node as usize - 1].clone());
-        }
-    }
+    let mut bed = watched(THREE, |_| {});
+    connect(&mut bed, 1, 0..DEVICES);
+    bed.while_suspended(1, |bed| {
+        bed.isolate(1);
+        bed.advance(Duration::from_secs(14));
+        connect(bed, 2, 0..DEVICES);
+    });
+    bed.rejoin(1);
     bed.advance(Duration::from_secs(20));
-    bed.kill(1);
-    bed.advance(Duration::from_secs(20));
-    assert_eq!(states(&mut bed), half_online());
+    assert_eq!(states(&mut bed), ["online"; DEVICES]);
 }
 
 #[test]

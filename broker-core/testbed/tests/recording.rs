@@ -1,11 +1,11 @@
 //! Recording subscriptions: queued QoS 0, expired messages, and the notices of a full queue.
 
 use crate::backlog::readings;
+use broker_core::Broker as _;
 use broker_core::auth::{Action, Permissions, Rule};
 use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::annotation::{GAP_TOPIC, MessageOptions, RECORDING_ID};
 use broker_core::internal::backlog::Overflow;
-use broker_core::{Broker as _, FeatureLevel};
 use quorate_testbed::prelude::*;
 use std::ops::Range;
 use std::sync::Arc;
@@ -108,15 +108,6 @@ fn a_full_disk_does_not_keep_recorded_qos0_from_connected_subscribers() {
         bed.set_free_space(0);
         bed.send(sensor, publish("lab/heat", "21.5", QOS0, 0));
         assert_eq!(bed.drain_payloads(display), ["21.5"]);
-    }
-}
-
-#[test]
-fn level_5_takes_a_recording_subscription_for_an_ordinary_one() {
-    for shape in [SINGLE, THREE] {
-        let mut bed = start(shape, |config| config.max_level = FeatureLevel::new(5));
-        measure(&mut bed, 1, 0..3);
-        assert_eq!(resume(&mut bed, "recorder"), []);
     }
 }
 

@@ -151,22 +151,15 @@ fn member_catches_up_from_peers_that_have_restarted_from_snapshots() {
 }
 
 #[test]
-fn limit_rises_only_after_the_last_member_is_upgraded() {
-    for shape in [SINGLE, Shape::cluster(2, 1, 1)] {
-        let mut bed = Testbed::with(shape, |config| config.max_level = FeatureLevel::new(3));
-        add_large(&mut bed, "a").expect("the first value fits");
-        bed.config.max_level = FeatureLevel::NEWEST;
-        for node in shape.nodes() {
-            assert_eq!(add_large(&mut bed, "b"), Err(AdminError::SettingsFull));
-            assert_all_have(&bed, shape.nodes(), 1);
-            bed.restart_node(node);
-            bed.advance(Duration::from_secs(5));
-        }
-        add_large(&mut bed, "c").expect("the limit has risen");
-        bed.restart();
-        // Replaying the log after the restart must again refuse the entries that exceeded the old size limit.
-        assert_all_have(&bed, shape.nodes(), 2);
-    }
+fn a_change_that_an_older_level_has_refused_stays_refused_in_a_replay() {
+    let mut bed = Testbed::with(SINGLE, |config| config.max_level = FeatureLevel::new(3));
+    add_large(&mut bed, "a").expect("the first value fits");
+    assert_eq!(add_large(&mut bed, "b"), Err(AdminError::SettingsFull));
+    bed.config.max_level = FeatureLevel::NEWEST;
+    bed.restart();
+    add_large(&mut bed, "c").expect("the limit has risen");
+    bed.restart();
+    assert_all_have(&bed, SINGLE.nodes(), 2);
     assert!(AdminError::SettingsFull.to_string().contains("64 MiB"));
 }
 

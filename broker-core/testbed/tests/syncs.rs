@@ -1,18 +1,18 @@
 //! The syncs of nodes with sparse traffic. No client may wait for a deferred one.
 
+use broker_core::Durability;
 use broker_core::internal::admin::Admin as _;
 use broker_core::view::{ListQuery, View};
-use broker_core::{Durability, FeatureLevel};
 use quorate_testbed::prelude::*;
 use quorate_testbed::{Schedule, Storage};
 
 const HUNG: Duration = Duration::from_secs(3_600);
 
 /// Three members with their preferred leaders, whose disks defer syncs as real ones do.
-fn cluster(shards: u16, max_level: FeatureLevel) -> Testbed {
+fn cluster(shards: u16) -> Testbed {
     let mut bed = Testbed::with(Shape::cluster(3, shards, 3), |config| {
-        (config.schedule, config.storage, config.max_level) =
-            (Schedule::Batched, Storage::Records, max_level);
+        config.schedule = Schedule::Batched;
+        config.storage = Storage::Records;
     });
     bed.advance(Duration::from_secs(30));
     bed.sync_delay = Duration::from_millis(500);
@@ -25,7 +25,7 @@ fn set_sync_delay(bed: &mut Testbed, delay: Duration) {
 }
 
 fn with_logger(receive_max: u16) -> (Testbed, ConnId) {
-    let mut bed = cluster(16, FeatureLevel::NEWEST);
+    let mut bed = cluster(16);
     let logger = bed.connect_at(1, with_receive_max(receive_max, durable("logger")));
     bed.subscribe(logger, "lab/#");
     (bed, logger)
@@ -90,7 +90,7 @@ fn a_wake_cycle_takes_two_commits_or_six_with_a_durable_session() {
 
 #[test]
 fn idle_shards_share_one_periodic_sync() {
-    let mut bed = cluster(16, FeatureLevel::NEWEST);
+    let mut bed = cluster(16);
     for number in 0..50 {
         let offline = Will { retain: true, ..will(&format!("lab/{number}/status"), "offline", 0) };
         bed.connect_with(with_will(
@@ -106,8 +106,8 @@ fn idle_shards_share_one_periodic_sync() {
 
 /// One shard that has just acknowledged a second reading. Returns a sensor at the leader, and the followers
 /// that have synced that reading.
-fn after_two_readings(max_level: FeatureLevel) -> (Testbed, ConnId, Vec<u32>) {
-    let mut bed = cluster(1, max_level);
+fn after_two_readings() -> (Testbed, ConnId, Vec<u32>) {
+    let mut bed = cluster(1);
     bed.add_absent_subscriber("logger", "lab/#");
     let leader = bed.leaders(1)[0];
     let sensor = bed.connect_at(leader, clean("sensor"));
@@ -118,15 +118,14 @@ fn after_two_readings(max_level: FeatureLevel) -> (Testbed, ConnId, Vec<u32>) {
 }
 
 #[test]
-fn a_follower_defers_its_sync_only_from_level_5() {
-    assert_eq!(after_two_readings(FeatureLevel::NEWEST).2.len(), 1);
-    assert_eq!(after_two_readings(FeatureLevel::new(4)).2.len(), 2);
+fn one_follower_defers_its_sync() {
+    assert_eq!(after_two_readings().2.len(), 1);
 }
 
 #[test]
 fn the_standby_replaces_a_follower_that_hangs_or_exits() {
     for exits in [false, true] {
-        let (mut bed, sensor, synced) = after_two_readings(FeatureLevel::NEWEST);
+        let (mut bed, sensor, synced) = after_two_readings();
         bed.write_latency.insert(synced[0], HUNG);
         bed.send(sensor, publish("lab/heat", "3", QOS1, 1));
         assert!(bed.inbox(sensor).is_empty(), "only the leader has synced");
@@ -146,7 +145,7 @@ fn the_standby_replaces_a_follower_that_hangs_or_exits() {
 #[test]
 fn any_majority_has_the_acknowledged_readings_after_a_power_cut() {
     for lost in 1..=3 {
-        let (mut bed, ..) = after_two_readings(FeatureLevel::NEWEST);
+        let (mut bed, ..) = after_two_readings();
         (1..=3).for_each(|node| bed.power_off(node));
         (1..=3).filter(|node| *node != lost).for_each(|node| bed.start(node));
         bed.advance(Duration::from_secs(10));
@@ -198,7 +197,7 @@ fn a_read_barrier_applies_deferred_progress_and_disconnects() {
 
 #[test]
 fn a_repeated_subscription_gets_the_retained_message_and_may_change() {
-    let mut bed = cluster(16, FeatureLevel::NEWEST);
+    let mut bed = cluster(16);
     let operator = bed.connect_with(clean("operator"));
     bed.publish(operator, retained("lab/command", "on"));
     for name in ["a", "b", "c"] {
@@ -217,7 +216,7 @@ fn a_repeated_subscription_gets_the_retained_message_and_may_change() {
 
 #[test]
 fn a_slow_sync_after_a_deferral_costs_no_leader() {
-    let mut bed = cluster(1, FeatureLevel::NEWEST);
+    let mut bed = cluster(1);
     let leaders = bed.leaders(1);
     // A round takes 23 ticks, so the rounds meet every phase of the quorum check.
     for _ in 0..10 {
@@ -340,13 +339,10 @@ fn a_long_deferral_is_no_stalled_disk() {
 }
 
 #[test]
-fn a_cluster_shares_the_syncs_of_retained_qos0_from_level_6() {
+fn a_cluster_shares_the_syncs_of_retained_qos0() {
     // At five readings a second, three nodes that each sync twice a second take 1.2 syncs for a reading.
-    let (newest, fifth) = (FeatureLevel::NEWEST, FeatureLevel::new(5));
-    for (max_level, delay_ms, expected) in
-        [(newest, 500, 0.8..1.2), (newest, 10_000, 0.2..0.4), (fifth, 500, 2.0..3.1)]
-    {
-        let mut bed = cluster(16, max_level);
+    for (delay_ms, expected) in [(500, 0.8..1.2), (10_000, 0.2..0.4)] {
+        let mut bed = cluster(16);
         set_sync_delay(&mut bed, Duration::from_millis(delay_ms));
         bed.add_absent_subscriber("logger", "lab/#");
         let sensor = bed.connect_at(1, Connect { keep_alive_s: 0, ..clean("sensor") });
@@ -361,7 +357,7 @@ fn a_cluster_shares_the_syncs_of_retained_qos0_from_level_6() {
 fn no_client_of_a_cluster_waits_for_a_deferred_publish() {
     for node in 1..=3 {
         for event in ["reader", "own subscription", "acknowledgement", "disconnect", "reconnect", "flood"] {
-            let mut bed = cluster(16, FeatureLevel::NEWEST);
+            let mut bed = cluster(16);
             let reader = bed.connect_at(2, clean("reader"));
             let sensor = bed.connect_at(node, clean("sensor"));
             bed.send(sensor, retain("lab/heat", "21.5", QOS0, 0));
@@ -397,7 +393,7 @@ fn no_client_of_a_cluster_waits_for_a_deferred_publish() {
 
 #[test]
 fn a_long_sync_delay_does_not_delay_the_periodic_entries() {
-    let mut bed = cluster(1, FeatureLevel::NEWEST);
+    let mut bed = cluster(1);
     set_sync_delay(&mut bed, Duration::from_secs(10));
     let leader = bed.leaders(1)[0];
     bed.connect_at(leader, Connect { keep_alive_s: 0, ..durable_for("device", 300) });

@@ -7,7 +7,6 @@
 //! attach is therefore deferred.
 
 use super::{Centralized, SHARD, Ticket};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::gateway::Gateway;
@@ -52,11 +51,7 @@ impl Centralized {
             self.pending_wills.clients.insert(conn, attach.client_id.clone());
             self.pending_wills.deferred.insert(attach.client_id.clone(), Vec::new());
         }
-        let op = if self.max_level < FeatureLevel::OWNED_SESSIONS {
-            Op::Attach(attach)
-        } else {
-            Op::AttachAs { claim, attach }
-        };
+        let op = Op::AttachAs { claim, attach };
         self.propose_connection(gateway, op, Ticket::Attach { receipt }, true);
     }
 

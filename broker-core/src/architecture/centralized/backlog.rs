@@ -5,7 +5,6 @@ use crate::api::{Output, Snapshot};
 use crate::architecture::backlog_budget::NodeBacklog;
 use crate::architecture::segment_files::{SegmentFiles, SegmentStore, Usage};
 use crate::architecture::snapshot_encoder::SnapshotEncoder;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
 use crate::base::time::Instant;
 use crate::event::Event;
@@ -67,10 +66,7 @@ impl Centralized {
         files.report_missing();
 
         let headroom = self.backlog_gauge.headroom(free_bytes);
-        if self.max_level >= FeatureLevel::MESSAGE_SEGMENTS
-            && let Some(policy) =
-                files.next_policy(SHARD, Term::default(), segments, headroom, self.max_level)
-        {
+        if let Some(policy) = files.next_policy(SHARD, Term::default(), segments, headroom, self.max_level) {
             files.on_policy_proposed(SHARD, Term::default(), policy);
             self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);
         }

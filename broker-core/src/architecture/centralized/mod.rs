@@ -37,9 +37,7 @@ use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::downtime::DowntimeOp;
 use crate::shard::retained_op::RetainedOp;
-use crate::shard::{
-    Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
-};
+use crate::shard::{Attachment, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use admission::DISK_FULL;
 use attach::PendingWills;
@@ -172,14 +170,8 @@ impl Centralized {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
         // An outage without any message that can expire still explains a correction after the next one.
-        let is_restart = self.max_level >= FeatureLevel::REPEATED_OUTAGES && self.opened_at > Lsn(0);
-        if is_restart
-            || (self.max_level >= FeatureLevel::CLOCK_AGREEMENT && self.state.earliest_expiry().is_some())
-        {
+        if self.opened_at > Lsn(0) {
             self.propose(gateway, Op::Downtime(DowntimeOp::Resume), Ticket::Silent, true);
-        }
-        if self.max_level >= FeatureLevel::OWNED_SESSIONS {
-            gateway.admission.enable_session_ownership();
         }
         gateway.turn().annotator.level = self.max_level;
     }
@@ -190,15 +182,11 @@ impl Centralized {
         let (now, time) = (gateway.now(), gateway.wall());
         let first = StartupClock { started_at: now, first_wall: wall, recorded: self.clock };
         let (startup, offset) = (*self.startup_clock.get_or_insert(first), ClockOffset::between(wall, time));
-        if self.max_level >= FeatureLevel::CLOCK_OFFSETS
-            && offset.is_step_from(self.clock)
-            && !startup.is_unset(now, wall, time)
-        {
+        if offset.is_step_from(self.clock) && !startup.is_unset(now, wall, time) {
             self.clock = offset;
             self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
             // The offset comes first, or a crash between the two entries would count the downtime twice.
-            if self.max_level >= FeatureLevel::CLOCK_AGREEMENT
-                && now < startup.started_at + CORRECTION_WINDOW
+            if now < startup.started_at + CORRECTION_WINDOW
                 && self.opened_at > Lsn(0)
                 && let Some(op) = DowntimeOp::correction(time, startup.time_by_wall(wall), Duration::ZERO)
             {
@@ -261,7 +249,7 @@ impl Centralized {
                 self.on_unsubscribe(session, durable, receipt, filters, gateway);
             }
             Intent::Progress { session, receipt, steps, .. } => {
-                let (urgent, steps) = (receipt.is_some(), DeliveryStep::at_level(self.max_level, steps));
+                let urgent = receipt.is_some();
                 let ticket = Ticket::Progress { session: session.incarnation, receipt };
                 self.propose(gateway, Op::Progress { session, steps }, ticket, urgent);
             }
@@ -282,7 +270,7 @@ impl Centralized {
                 let is_needed = is_joining
                     || self.state.is_group_member(id)
                     || (self.state.keeps_read_rules(id) && rules.as_ref() != self.state.read_rules(id));
-                if self.max_level >= FeatureLevel::READ_RULES && is_needed {
+                if is_needed {
                     let op = Op::SetReadRules { session, rules, is_joining };
                     self.propose(gateway, op, Ticket::Silent, true);
                 }

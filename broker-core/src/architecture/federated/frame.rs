@@ -17,8 +17,7 @@ use serde::{Deserialize, Serialize};
 const VERSION: u8 = 32;
 
 /// The bit of [`Hello::end`] that announces support for [`Frame::Groups`] and for the
-/// [audience](crate::message::audience) of messages. Older versions treat the bit as part of the handshake
-/// counter, and echo it.
+/// [audience](crate::message::audience) of messages.
 pub(super) const SUPPORTS_GROUPS: u64 = 1 << 63;
 
 /// Like [`SUPPORTS_GROUPS`], for arrival times and for QoS 0 messages in the queue of a migrating session.

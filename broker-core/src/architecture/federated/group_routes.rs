@@ -1,8 +1,5 @@
 //! Advertises shared subscriptions to peers, and makes a peer's session a member of the groups that the
 //! peer advertises. The shard state then chooses one node for each message and group.
-//!
-//! An older peer is sent the filters of the groups as non-shared filters. It forwards each message to all
-//! nodes with a member, and gives each message that it receives to its own members.
 
 use super::frame::{Frame, send_frame};
 use super::local_subscriptions::Changes;
@@ -23,22 +20,16 @@ use std::collections::BTreeSet;
 type GroupChanges = [(TopicFilter, Option<Presence>)];
 
 impl Federated {
-    /// Whether shared subscriptions span nodes. An extension advertises them as plain filters, like an older
-    /// version, because a copy for a group would bypass its routing strategy.
+    /// Whether shared subscriptions span nodes. An extension advertises them as plain filters,
+    /// because a copy for a group would bypass its routing strategy.
     pub(super) fn supports_groups(&self) -> bool {
         self.federation.policy == RoutingPolicy::Routes
     }
 
-    /// Whether this node and `peer` advertise shared subscriptions separately from other filters. Assumed to
-    /// be true until the peer's first handshake.
-    pub(super) fn shares_groups_with(&self, peer: NodeId) -> bool {
-        self.supports_groups() && self.links.get(&peer).is_some_and(|link| !link.is_legacy)
-    }
-
     /// The subscription identifier for a peer's non-shared filters. It marks the forwarded messages as meant
-    /// for the peer's non-shared subscribers. `None` for an older peer.
-    pub(super) fn route_id(&self, peer: NodeId) -> Option<u32> {
-        self.shares_groups_with(peer).then_some(NON_SHARED)
+    /// for the peer's non-shared subscribers.
+    pub(super) fn route_id(&self) -> Option<u32> {
+        self.supports_groups().then_some(NON_SHARED)
     }
 
     /// Returns the groups that have changed since the last call.
@@ -64,7 +55,7 @@ impl Federated {
         self.local_groups.advertised().keys().map(|group| group.as_str().into()).collect_btree()
     }
 
-    /// Merges the changes of filters and groups into plain filters, for older peers and for a router.
+    /// Merges the changes of filters and groups into plain filters, for a router.
     pub(super) fn merged_changes(&self, filters: Option<&Changes>, groups: &GroupChanges) -> Changes {
         let Changes { mut begun, mut ended } = filters.cloned().unwrap_or_default();
         for (group, presence) in groups {
@@ -111,14 +102,12 @@ impl Federated {
     }
 
     /// Removes a migrated session from its shared subscriptions on this node, once the routes to its new node
-    /// exist. Messages that still arrive for them are forwarded, unless they come from an older version. So
-    /// in a mixed-version cluster the session stays a member until the migration ends.
+    /// exist. Messages that still arrive for them are forwarded.
     pub(super) fn leave_groups_after_migration(&mut self, key: (NodeId, u64), gateway: &Gateway) {
         let Some(outbound) = self.migrations.outbound.update(key) else { return };
         let is_returning = self.migrations.inbound.of_client(&outbound.client_id).next().is_some()
             || self.migrations.pending_connects.of_client(&outbound.client_id).next().is_some();
-        let is_mixed = self.links.values().any(|link| link.is_legacy);
-        if gateway.is_open(outbound.conn) && !is_returning && !is_mixed {
+        if gateway.is_open(outbound.conn) && !is_returning {
             self.local.leave_groups(&outbound.client_id, gateway);
         }
     }

@@ -163,8 +163,6 @@ impl Federated {
                 continue;
             };
             let (expiry_s, at) = (session.expiry_s, gateway.wall());
-            // An older version cannot send QoS 0 from a queue.
-            let accepts_qos0 = self.links.get(&peer).is_some_and(|link| link.supports_annotations);
             let (attachment, mut qos0) = (session.attachment(), Vec::new());
             match outbound.stage {
                 OutboundStage::Closing { ends: true } => {
@@ -184,7 +182,7 @@ impl Federated {
                         moved.inbound.clear();
                     }
                     let upto = Position(moved.base.0 + moved.slots.len() as u64);
-                    qos0 = moved.retain_qos0(|_, _| accepts_qos0);
+                    qos0 = moved.retain_qos0(|_, _| true);
                     outbound.unsent = Some(SessionChunk { expiry_s, at, moved, is_transferred });
                     marker!(MigrationChunkSent);
                     outbound.stage = OutboundStage::AwaitingAck { upto, is_transferred };
@@ -206,7 +204,7 @@ impl Federated {
                         let upto = Position(moved.base.0 + moved.slots.len() as u64);
                         // The session's new node may have received the other QoS 0 messages directly.
                         qos0 = moved.retain_qos0(|position, queued| {
-                            accepts_qos0 && (queued.group.is_some() || position < outbound.exclusive_end)
+                            queued.group.is_some() || position < outbound.exclusive_end
                         });
                         outbound.unsent = Some(SessionChunk { expiry_s, at, moved, is_transferred: false });
                         marker!(MigrationCatchingUp);

@@ -27,9 +27,11 @@ mod routes;
 mod tree;
 mod tree_forwarding;
 
+use super::Architecture as _;
 use super::centralized::Centralized;
 use crate::api::{Federation, Forward, Output, RoutingPolicy, TimerKind};
 use crate::base::collect::CollectBTree as _;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId, PacketId};
 use crate::base::limits::Limits;
 use crate::base::time::{Duration, Instant};
@@ -161,7 +163,7 @@ impl Federated {
             let unknown: Vec<NodeId> = peers.filter(|peer| federated.is_unknown(*peer)).collect();
             for peer in unknown {
                 let conn = federated.open(peer, 1, u32::MAX, gateway);
-                federated.subscribe_default(peer, conn, RetainHandling::Never, gateway);
+                federated.subscribe_default(conn, RetainHandling::Never, gateway);
                 federated.link(peer).bootstrap_conn = Some(conn);
             }
         }
@@ -227,14 +229,17 @@ impl Federated {
         session.is_none_or(|session| session.subscriptions.is_empty())
     }
 
+    /// The bits of [`Hello::end`] that this node announces, and that its peers must announce too.
+    fn required_features(&self, gateway: &Gateway) -> u64 {
+        let groups = if self.supports_groups() { SUPPORTS_GROUPS } else { 0 };
+        groups | if gateway.annotates_messages() { SUPPORTS_ANNOTATIONS } else { 0 }
+    }
+
     /// Resets the link to a peer, increments its handshake counter, and sends `Hello`.
     fn start_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let is_new = self.local.began_empty() && !self.link(peer).was_established;
         let (receive_max, packet_bytes_max) = (self.receive_max, self.packet_bytes_max);
-        let mut features = if self.supports_groups() { SUPPORTS_GROUPS } else { 0 };
-        if gateway.turn().annotator.is_enabled() {
-            features |= SUPPORTS_ANNOTATIONS;
-        }
+        let mut features = self.required_features(gateway);
         if self.spanning_tree.as_ref().is_some_and(TreeForwarding::has_costs) {
             features |= SUPPORTS_LINK_COSTS;
         }
@@ -248,17 +253,21 @@ impl Federated {
     /// Handles a peer's `Hello`: replies unless this node has already sent its own, and opens the
     /// peer's connection.
     fn on_hello(&mut self, peer: NodeId, hello: Hello, gateway: &mut Gateway) {
+        let missing = self.required_features(gateway) & !hello.end;
+        if missing != 0 {
+            let newest = FeatureLevel::new(if missing & SUPPORTS_GROUPS == 0 { 3 } else { 2 });
+            gateway.event(Event::PeerProgramTooOld { peer, level: FeatureLevel::OLDEST_SERVED, newest });
+            return self.on_peer_down(peer, gateway);
+        }
         if self.link(peer).stage != LinkStage::Handshaking {
             self.start_handshake(peer, gateway);
         }
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
-        self.link(peer).is_legacy = hello.end & SUPPORTS_GROUPS == 0;
         // A router's origin travels in the same property as the audience.
-        if self.shares_groups_with(peer) || self.router.is_some() {
+        if self.supports_groups() || self.router.is_some() {
             gateway.conns.enable_audience(conn);
         }
-        self.link(peer).supports_annotations = hello.end & SUPPORTS_ANNOTATIONS != 0;
-        if self.link(peer).supports_annotations && gateway.turn().annotator.is_enabled() {
+        if gateway.annotates_messages() {
             gateway.conns.enable_annotations(conn);
         }
         // Skip the default subscription to `#` if the peer's session already has subscriptions. The
@@ -266,7 +275,7 @@ impl Federated {
         // to `#`.
         let is_known = self.federation.forward == Forward::Durable && !self.is_unknown(peer);
         if hello.is_new || !is_known {
-            self.subscribe_default(peer, conn, retain_handling_for(hello.is_new), gateway);
+            self.subscribe_default(conn, retain_handling_for(hello.is_new), gateway);
         }
         let link = self.link(peer);
         (link.stage, link.bootstrap_conn, link.was_established) =
@@ -303,6 +312,8 @@ impl Federated {
         };
         let link = self.link(peer);
         match frame {
+            // The peer was refused.
+            _ if !link.is_linked => {}
             Frame::Hello(hello) => self.on_hello(peer, hello, gateway),
             Frame::LinkStates(views) => {
                 let now = gateway.now();

@@ -46,10 +46,6 @@ pub(super) struct PeerLink {
     pub(super) is_new: bool,
     /// Whether the peer's complete list of filters has arrived since the last handshake.
     pub(super) has_filters: bool,
-    /// Whether the peer's last `Hello` did not announce support for shared subscriptions across nodes.
-    pub(super) is_legacy: bool,
-    /// Whether the peer's last `Hello` announced arrival times and queued QoS 0.
-    pub(super) supports_annotations: bool,
     /// Whether the peer's last `Hello` announced link costs.
     pub(super) supports_link_costs: bool,
     /// False while reading from the peer is paused for backpressure.
@@ -71,8 +67,6 @@ impl PeerLink {
             was_established: false,
             is_new: false,
             has_filters: false,
-            is_legacy: false,
-            supports_annotations: false,
             supports_link_costs: false,
             reads: true,
             unread: VecDeque::new(),

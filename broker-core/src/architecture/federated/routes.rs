@@ -69,17 +69,11 @@ impl Federated {
             let changes = self.merged_changes(filters.as_ref(), &groups);
             return self.router.iter_mut().for_each(|router| router.on_filters(None, false, changes.clone()));
         }
-        let is_mixed = self.links.values().any(|link| link.is_legacy);
-        let legacy = [is_mixed.then(|| {
-            let Changes { begun, ended } = self.merged_changes(filters.as_ref(), &groups);
-            Frame::Filters { all: false, begun, ended }.encode(&[])
-        })];
-        let current = [
+        let frames = [
             (!groups.is_empty()).then(|| groups_frame(false, &groups).encode(&[])),
             filters.map(|Changes { begun, ended }| Frame::Filters { all: false, begun, ended }.encode(&[])),
         ];
-        for (&peer, link) in self.links.iter().filter(|(_, link)| link.conn().is_some()) {
-            let frames = if link.is_legacy { &legacy[..] } else { &current[..] };
+        for (&peer, _) in self.links.iter().filter(|(_, link)| link.conn().is_some()) {
             out.extend(frames.iter().flatten().map(|frame| Output::SendPeer { peer, frame: frame.clone() }));
         }
     }
@@ -89,14 +83,10 @@ impl Federated {
         let Some(local_filters) = self.local_filters.as_ref().filter(|_| self.router.is_none()) else {
             return;
         };
-        let mut begun = local_filters.advertised();
+        let begun = local_filters.advertised();
         // Advertise shared subscriptions first. After an upgrade, the filter list removes the non-shared
         // routes that stood in for them.
-        if self.shares_groups_with(peer) {
-            self.advertise_all_groups(peer, gateway);
-        } else {
-            begun.extend(self.group_filters());
-        }
+        self.advertise_all_groups(peer, gateway);
         let frame = Frame::Filters { all: true, begun, ended: Vec::new() };
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
@@ -129,13 +119,10 @@ impl Federated {
             return router.on_filters(Some(peer), all, Changes { begun: begun.to_vec(), ended });
         }
         self.link(peer).has_filters |= all;
-        let id = self.route_id(peer);
-        if all && id.is_none() {
-            self.on_group_advertisement(peer, true, &[], gateway);
-        }
+        let id = self.route_id();
         if all && let Some(session) = self.local.shard_state().session_of(&self.name_of(peer)) {
-            // Also replace the retained-only subscription to `#` if its identifier has changed, which happens
-            // when the peer runs a different version.
+            // Also replace the retained-only subscription to `#` if it lacks the identifier, as it does in
+            // data of feature level 2.
             let asked = session.subscriptions.iter().filter(|(filter, subscription)| {
                 filter.share().is_none() && (!subscription.is_for_retained() || subscription.id != id)
             });
@@ -144,7 +131,7 @@ impl Federated {
         }
         // Keep `#` as a retained-only subscription, because retained messages go to all peers.
         if ended.extract_if(.., |filter| filter == ALL_TOPICS).count() > 0 {
-            self.subscribe_default(peer, conn, RetainHandling::Never, gateway);
+            self.subscribe_default(conn, RetainHandling::Never, gateway);
         }
         for filters in begun.chunks(FILTERS_PER_PACKET_MAX) {
             subscribe_with_id(conn, filters.to_vec(), true, RetainHandling::Never, id, gateway);
@@ -156,7 +143,6 @@ impl Federated {
     /// matches all messages or only retained messages. Does nothing under the spanning-tree policy.
     pub(super) fn subscribe_default(
         &self,
-        peer: NodeId,
         conn: ConnId,
         retain_handling: RetainHandling,
         gateway: &mut Gateway,
@@ -167,7 +153,7 @@ impl Federated {
             Overlay::MeshWithSubscriptions => false,
         };
         let filters = vec![ByteString::from_static(ALL_TOPICS)];
-        subscribe_with_id(conn, filters, all, retain_handling, self.route_id(peer), gateway);
+        subscribe_with_id(conn, filters, all, retain_handling, self.route_id(), gateway);
     }
 }
 

@@ -10,8 +10,10 @@ use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::Inspect;
 use crate::base::collect::CollectBTree as _;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
+use crate::event::Event;
 use crate::gateway::{Gateway, Intent, LeaderTotals, Turn};
 use crate::membership::{Change, Directory, MemberState};
 use crate::message::Message;
@@ -139,18 +141,39 @@ impl Ownership {
         self.send(out, gateway.turn());
     }
 
-    /// Calls [`Ownership::report_membership`] if a directory after `version` has been adopted.
+    /// Calls [`Ownership::report_membership`] if a directory after `version` has been adopted, and reports a
+    /// rise of the feature level.
     pub(super) fn report_directory_since(&mut self, version: u64, gateway: &mut Gateway) {
-        if self.directory.version() != version {
-            self.report_membership(gateway);
+        if self.directory.version() == version {
+            return;
         }
+        let (has_served, level) = (self.serves_clients(), self.directory.level());
+        if std::mem::replace(&mut self.gateway_level, level) < level && self.serves_clients() {
+            marker!(FeatureLevelRaised);
+            gateway.event(Event::LevelRisen { level });
+        }
+        self.report_membership(gateway);
+        if !has_served && self.serves_clients() {
+            let mut out = self.peers.take_frame_buffer();
+            for shard in self.placement.all() {
+                if let (Some(leader), term) = self.leaders.get(shard) {
+                    self.shard_client.on_leader_announced(leader, shard, term, gateway, &mut out);
+                }
+            }
+            self.send(out, gateway.turn());
+        }
+    }
+
+    /// Whether the cluster has the feature level for serving clients. Until then, the gateway learns of no
+    /// leader, so its clients wait as they do during an election.
+    pub(super) fn serves_clients(&self) -> bool {
+        self.gateway_level >= FeatureLevel::OLDEST_SERVED
     }
 
     /// Reports the member list to the driver, and configures the gateway: its feature level, and
     /// whether it accepts clients.
     pub fn report_membership(&mut self, gateway: &mut Gateway) {
-        self.owes_level_event &= !self.shard_client.set_level(self.directory.level(), gateway);
-        gateway.turn().annotator.level = self.directory.level();
+        gateway.turn().annotator.level = self.directory.required_level();
         let members = self.directory.members();
         let standing = members.get(&self.node).map(|member| member.standing);
         // A node that is not in the directory yet is about to join, so it accepts clients.
@@ -203,7 +226,7 @@ impl Ownership {
 
     #[inline]
     pub(super) fn send(&mut self, frames: Frames, turn: &mut Turn) {
-        self.peers.send(frames, self.directory.level(), self.placement, turn);
+        self.peers.send(frames, self.placement, turn);
     }
 }
 

@@ -5,7 +5,6 @@
 //! partial order, so leadership cannot circle.
 
 use super::Ownership;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
@@ -27,7 +26,7 @@ pub(super) struct BrokenLinks {
 impl Ownership {
     /// Whether `peer` lacks a link that this node has, so that it is the worse leader.
     pub(super) fn is_worse_connected(&self, peer: NodeId) -> bool {
-        let theirs = self.statuses.links_of(peer).filter(|_| self.avoids_broken_links());
+        let theirs = self.statuses.links_of(peer);
         theirs.is_some_and(|theirs| self.peers.linked().iter().any(|node| !theirs.contains(node)))
     }
 
@@ -38,7 +37,6 @@ impl Ownership {
         let is_better = |peer: &&NodeId| {
             self.statuses.links_of(**peer).is_some_and(|theirs| theirs.len() > self.peers.linked().len())
                 && !self.is_worse_connected(**peer)
-                && self.avoids_broken_links()
         };
         let ages = self
             .peers
@@ -71,9 +69,5 @@ impl Ownership {
                 }
             }
         }
-    }
-
-    fn avoids_broken_links(&self) -> bool {
-        self.directory.level() >= FeatureLevel::BROKEN_LINKS
     }
 }

@@ -4,7 +4,6 @@
 use super::Ownership;
 use crate::architecture::startup_clock::StartupClock;
 use crate::base::collect::CollectBTree as _;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::message::Message;
@@ -22,9 +21,7 @@ impl Ownership {
         self.next_clock_check = now + TICK;
         let recorded = self.log.clocks();
         let mut stepped = false;
-        let has_just_restarted = self.clocks.wall.replace((wall, now)).is_none()
-            && self.log.boot_epoch() > 1
-            && self.directory.level() >= FeatureLevel::CLOCK_AGREEMENT;
+        let has_just_restarted = self.clocks.wall.replace((wall, now)).is_none() && self.log.boot_epoch() > 1;
         let startup = &mut self.clocks.startup;
         let clocks = self.replicas.iter_mut_untracked().map(|(shard, replica)| {
             let before = recorded.get(&shard).copied().unwrap_or_default();
@@ -39,8 +36,7 @@ impl Ownership {
             (shard, offset)
         });
         let clocks: Vec<_> = clocks.collect();
-        // Feature level 1 has no offset records, and a member must remain able to downgrade.
-        if stepped && self.directory.level() >= FeatureLevel::CLOCK_OFFSETS {
+        if stepped {
             self.log.set_clocks(clocks.into_iter().collect_btree());
         }
         self.update_agreed_times(now);

@@ -8,7 +8,6 @@ use super::clock::AgreedTime;
 use super::peer::frame::{ClockReport, Frame, Frames, OutgoingFrame};
 use super::replica::ShardReplica;
 use crate::architecture::startup_clock::StartupClock;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Turn;
@@ -35,12 +34,6 @@ pub(super) struct ClockReports {
 }
 
 impl Ownership {
-    /// The frame with this node's reports, if `peer` can read it.
-    pub(super) fn clock_frame(&self, peer: NodeId, now: Instant) -> Option<Frame> {
-        let level = self.peers.level_of(peer)?.min(self.max_level);
-        (level >= FeatureLevel::CLOCK_AGREEMENT).then(|| Frame::Clocks(self.own_reports(now).collect()))
-    }
-
     pub(super) fn on_clock_reports(&mut self, from: NodeId, reports: Vec<ClockReport>, now: Instant) {
         self.clocks.received.insert(from, (now, reports));
         self.update_agreed_times(now);
@@ -53,8 +46,8 @@ impl Ownership {
         let is_unchanged = sent.len() == current.len()
             && sent.iter().zip(&current).all(|(sent, current)| sent.after(age).is_close_to(*current));
         if !is_unchanged || age >= REPORT_INTERVAL {
-            let frame_for = |&to: &NodeId| Some(OutgoingFrame { to, frame: self.clock_frame(to, now)? });
-            out.extend(self.peers.up().iter().filter_map(frame_for));
+            let frame_for = |&to: &NodeId| OutgoingFrame { to, frame: Frame::Clocks(current.clone()) };
+            out.extend(self.peers.up().iter().map(frame_for));
             self.clocks.sent = (now, current);
             self.clocks.received.retain(|_, (at, _)| now.saturating_since(*at) < REPORT_AGE_MAX);
         }
@@ -63,9 +56,6 @@ impl Ownership {
 
     /// Gives each replica that depends on this node's wall clock the time at which it would start to lead.
     pub(super) fn update_agreed_times(&mut self, now: Instant) {
-        if self.directory.level() < FeatureLevel::CLOCK_AGREEMENT {
-            return;
-        }
         let unsynchronized =
             self.replicas.iter_mut_untracked().filter(|(_, one)| !one.clock.is_synchronized());
         for (shard, replica) in unsynchronized {
@@ -98,7 +88,7 @@ impl Ownership {
         }
     }
 
-    fn own_reports(&self, now: Instant) -> impl Iterator<Item = ClockReport> {
+    pub(super) fn own_reports(&self, now: Instant) -> impl Iterator<Item = ClockReport> {
         self.replicas.iter().filter_map(move |(shard, replica)| self.clocks.own(shard, replica, now))
     }
 }

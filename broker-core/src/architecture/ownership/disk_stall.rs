@@ -14,7 +14,6 @@
 use super::Ownership;
 use super::peer::frame::{DiskLatency, Frame, Frames, OutgoingFrame};
 use super::slow_disks::SlowDisks;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
@@ -125,8 +124,7 @@ impl Ownership {
         let is_full = self.disk_quota.is_short();
         let age = self.log.unsynced_age(now);
         let latency = if is_full { Duration::ZERO } else { age.max(self.disk_stalls.last_write) };
-        let has_reports = self.directory.level() >= FeatureLevel::DISK_LATENCY;
-        let reference = self.disk_stalls.reference(if has_reports { self.peers.up().len() } else { 0 });
+        let reference = self.disk_stalls.reference(self.peers.up().len());
         if self.disk_stalls.observe(ticks, latency, reference) {
             turn.event(if self.disk_stalls.is_stalled { Event::DiskStalled } else { Event::DiskRecovered });
             self.update_leadership_avoidance(now);
@@ -140,10 +138,8 @@ impl Ownership {
             self.log.append_noop();
         }
         let report = self.disk_stalls.report(latency);
-        if self.directory.level() >= FeatureLevel::SLOW_DISK_TRANSFERS {
-            self.update_slow_shares(ticks, report);
-        }
-        for &to in self.peers.up().iter().filter(|_| has_reports) {
+        self.update_slow_shares(ticks, report);
+        for &to in self.peers.up() {
             if self.disk_stalls.sent.get(&to).copied().unwrap_or_default() != report {
                 self.disk_stalls.sent.insert(to, report);
                 out.push(OutgoingFrame { to, frame: Frame::DiskLatency(report) });

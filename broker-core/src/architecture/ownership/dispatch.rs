@@ -5,7 +5,6 @@ use super::clock::{convert_expiry, convert_item_expiry};
 use super::leader::{GatewayRequest, NodeContext, SessionQuery, UnloggedBatch};
 use super::peer::frame::{AnswerCondition, BadFrame, Frame, Frames, HubItem, OutgoingFrame};
 use super::peer::frame_view::{invalid_frame, rejected_raft_message, undecodable_frame};
-use super::replica::ShardReplica;
 use super::unlogged_publish::Confirmation;
 use super::validate::is_valid_directory;
 use super::{Ownership, disk_space};
@@ -126,7 +125,6 @@ impl Ownership {
             | Frame::Drain { .. }
             | Frame::Superseded { .. }
             | Frame::RecordedFilters { .. }
-            | Frame::SessionResponse { .. }
             | Frame::UserSessionResponse { .. }
             | Frame::Evicted { .. }
             | Frame::Yield { .. }
@@ -136,26 +134,14 @@ impl Ownership {
             | Frame::LeaderCheck { .. }
             | Frame::DelegateAnswer { .. }
             | Frame::UnloggedAnswer { .. } => self.on_unlogged_frame(from, frame, gateway, &mut out),
-            Frame::SessionQueryInTerm { term, client_id, claim } => {
-                let shard = self.placement.session_shard(&client_id);
-                let serving = self.replicas.get(shard).and_then(ShardReplica::serving_since);
-                // A query of an earlier term could close the connection that sent it. The gateway repeats a
-                // pending query when it learns of the new term.
-                let is_stale = serving.is_some_and(|serving| serving != term);
-                if !is_stale {
-                    let query = Frame::UserSessionQuery { shard, client_id, claim };
-                    self.on_leader_frame(from, query, gateway.turn(), &mut out);
-                }
-            }
-            Frame::Volatile { shard, message, .. } if self.serving_term(shard).is_none() => {
-                gateway.event(drop_event(None, &message, DropReason::InTransit));
-            }
             // Accept the QoS 0 publish only in the term that it was sent for. Otherwise it could follow later
             // messages that another leader has delivered in between.
             Frame::VolatileInTerm { shard, term, message, .. } if self.serving_term(shard) != Some(term) => {
                 gateway.event(drop_event(None, &message, DropReason::InTransit));
             }
-            _ if frame.shard().is_some() => self.on_leader_frame(from, frame, gateway.turn(), &mut out),
+            _ if frame.shard(self.placement).is_some() => {
+                self.on_leader_frame(from, frame, gateway.turn(), &mut out);
+            }
             _ => {
                 let version = self.directory.version();
                 self.on_node_frame(from, frame, gateway.turn(), &mut out);
@@ -214,7 +200,9 @@ impl Ownership {
         if shard == META {
             return self.send_pending_changes(out);
         }
-        self.shard_client.on_leader_announced(from, shard, term, gateway, out);
+        if self.serves_clients() {
+            self.shard_client.on_leader_announced(from, shard, term, gateway, out);
+        }
         for (_, replica) in self.replicas.iter_mut() {
             if let Some((leader, ..)) = replica.leading() {
                 leader.on_leader_announced(shard);
@@ -285,11 +273,8 @@ impl Ownership {
             Frame::Recall { shard, session } => {
                 out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
             }
-            Frame::SessionResponse { client_id, last, .. } => {
-                self.shard_client.on_session_response(&client_id, None, last, gateway);
-            }
             Frame::UserSessionResponse { client_id, user, last, .. } => {
-                self.shard_client.on_session_response(&client_id, Some(&user), last, gateway);
+                self.shard_client.on_session_response(&client_id, &user, last, gateway);
             }
             Frame::Superseded { client_id, .. } => self.shard_client.on_superseded(client_id, gateway),
             Frame::RecordedFilters { shard, term, filters } => {
@@ -387,7 +372,6 @@ impl Ownership {
             Frame::CoalescedHeartbeat { shards, meta } => {
                 self.replicas.on_coalesced_heartbeat(from, shards, meta);
             }
-            Frame::Directory(directory) => self.on_directory(*directory, turn, out),
             Frame::EncodedDirectory(directory) => match Directory::decode(&directory) {
                 Ok(directory) if self.is_founded_differently(&directory, turn) => self.exclude(from),
                 Ok(directory) if is_valid_directory(&directory) => self.on_directory(directory, turn, out),
@@ -414,19 +398,18 @@ impl Ownership {
 
     /// Handles frames for the leader of a shard.
     fn on_leader_frame(&mut self, from: NodeId, frame: Frame, turn: &mut Turn, out: &mut Frames) {
+        let Some(shard) = frame.shard(self.placement) else { return };
         let has_space = match &frame {
             Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
             // Drop the session query for lack of disk space. The gateway retries it.
-            Frame::SessionQuery { shard, client_id }
-            | Frame::UserSessionQuery { shard, client_id, .. }
-            | Frame::SessionQueryWithAge { shard, client_id, .. }
-                if !self.may_connect(*shard, client_id) =>
+            Frame::SessionQueryInTerm { client_id, .. } | Frame::SessionQueryWithAge { client_id, .. }
+                if !self.may_connect(shard, client_id) =>
             {
                 return;
             }
             _ => true,
         };
-        let Some(replica) = frame.shard().and_then(|shard| self.replicas.get_mut(shard)) else { return };
+        let Some(replica) = self.replicas.get_mut(shard) else { return };
         let clock = replica.read_clock(turn);
         let mut node = NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         let frame = match frame {
@@ -455,8 +438,7 @@ impl Ownership {
             Frame::Feed { session, next, .. } => leader.pushes.on_feed(from, session, next),
             Frame::FlushFeed { session, .. } => leader.pushes.on_flush_feed(session),
             Frame::HubFeed { gateway, next, .. } => leader.pushes.on_hub_feed(from, gateway, next),
-            Frame::Volatile { session, wall: theirs, message, .. }
-            | Frame::VolatileInTerm { session, wall: theirs, message, .. } => {
+            Frame::VolatileInTerm { session, wall: theirs, message, .. } => {
                 leader.on_volatile(session, message, theirs, cx);
             }
             Frame::Drained { term, sent, .. } => leader.on_drained(from, term, sent),
@@ -474,14 +456,13 @@ impl Ownership {
             }
             Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, cx),
             Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, group, cx),
-            Frame::SessionQuery { client_id, .. } => {
-                leader.takeovers.on_session_query(from, SessionQuery { client_id, claim: None }, cx);
-            }
-            Frame::UserSessionQuery { client_id, claim, .. } => {
-                leader.takeovers.on_session_query(from, SessionQuery { client_id, claim: Some(claim) }, cx);
+            // A query of an earlier term could close the connection that sent it. The gateway repeats a
+            // pending query when it learns of the new term.
+            Frame::SessionQueryInTerm { term, client_id, claim } if term == leader.term() => {
+                leader.takeovers.on_session_query(from, SessionQuery { client_id, claim }, cx);
             }
             Frame::SessionQueryWithAge { term, client_id, claim, age_ms, .. } if term == leader.term() => {
-                let query = SessionQuery { client_id, claim: Some(claim) };
+                let query = SessionQuery { client_id, claim };
                 leader.on_query_with_age(from, query, Duration::from_millis(age_ms.into()), cx);
             }
             Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, cx),

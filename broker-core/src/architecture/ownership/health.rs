@@ -9,7 +9,6 @@
 use super::Ownership;
 use super::peer::frame::{Frame, Frames, OutgoingFrame, Status};
 use crate::base::collect::CollectBTree as _;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::membership::{Assignment, Directory, META, MemberState};
 use crate::raft::{RaftGroup, Role};
@@ -64,9 +63,6 @@ impl Statuses {
 impl Ownership {
     /// Sends this node's status to all peers, if it has changed. Called with each heartbeat.
     pub(super) fn share_status(&mut self, out: &mut Frames) {
-        if self.directory.level() < FeatureLevel::MEMBER_STATUS {
-            return;
-        }
         let led = self
             .all_groups()
             .filter_map(|group| Some((group, self.replicas.led_group(group)?.members().clone())));
@@ -159,7 +155,7 @@ impl Ownership {
             Some(Role::Candidate { .. }) => false,
             _ => has_quorum,
         };
-        health.set_leader(leader.filter(|_| serves));
+        health.set_leader(leader.filter(|_| serves && self.serves_clients()));
         GroupHealth { term: term.0, ..health }
     }
 

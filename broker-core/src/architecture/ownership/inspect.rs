@@ -96,6 +96,7 @@ impl Inspect for Ownership {
     fn is_drained_towards(&self, node: NodeId, gateway: &Gateway) -> bool {
         let is_member = self.fenced_by.is_none() && self.shard_client.is_boot_epoch_durable;
         is_member
+            && self.serves_clients()
             && (node == self.node || self.peers.is_up(node))
             && !self.peers.has_loopback()
             && gateway.is_drained()

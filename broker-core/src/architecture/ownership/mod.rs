@@ -108,9 +108,8 @@ pub struct Ownership {
     /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
     founding: FoundingGrace,
-    /// Whether this process founded the cluster above feature level 1, and has yet to emit the event for
-    /// that.
-    owes_level_event: bool,
+    /// The cluster's feature level, as last reported to the gateway.
+    gateway_level: FeatureLevel,
     /// The peer that showed that this node's data is lost, outdated or diverged. While set, the node refuses
     /// clients and takes no part in the cluster. See [`Ownership::fence_if_empty`] and [`NodeLog::fence`].
     fenced_by: Option<NodeId>,
@@ -187,10 +186,9 @@ impl Ownership {
         self.extend_snapshot_deadlines(now);
         // Leaders raise their shards only to the cluster's feature level: other members may be older builds.
         let level = self.directory.level();
-        let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
-        let watchers = self.peers.up().iter().filter(|_| elapsed.beats && level >= FeatureLevel::SUSPENSIONS);
+        let watchers = self.peers.up().iter().filter(|_| elapsed.beats);
         let mut heartbeats =
-            Heartbeats::new(coalesces.then_some(self.peers.linked()), watchers.copied().collect());
+            Heartbeats::new(elapsed.beats.then_some(self.peers.linked()), watchers.copied().collect());
         let is_idle =
             self.replicas.on_tick(&self.log, self.peers.contacts(), elapsed, level, &mut heartbeats, turn);
 
@@ -201,7 +199,6 @@ impl Ownership {
         if !self.transfers.is_stopping() {
             self.reconfigure_groups(out);
         }
-        self.report_founding_level(turn);
         self.poll_catch_up(now);
         self.help_stalled_followers();
         self.check_link_lag(elapsed.ticks, now, out);
@@ -222,8 +219,7 @@ impl Ownership {
             OutgoingFrame { to, frame }
         }));
         let common_level = |directory: &Directory| self.peers.common_level(directory);
-        meta.identity.candidate =
-            (self.max_level >= FeatureLevel::CLUSTER_IDENTITY).then_some(self.identity_candidate);
+        meta.identity.candidate = self.identity_candidate;
         let cx = &mut NodeContext { turn, leaders: &self.leaders, linked: self.peers.linked(), out };
         let directory =
             meta.advance(common_level, self.placement_policy, &self.disks.full_members(self.node), cx);

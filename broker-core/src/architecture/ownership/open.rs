@@ -163,8 +163,7 @@ impl Ownership {
         }
         // The boot epoch of this start is not in the log yet: it is recorded below, after new
         // replicas are created. So add 1 to the previous epoch.
-        let shard_client = ShardClient::new(node, log.boot_epoch() + 1, placement, directory.level());
-        let owes_level_event = begins && directory.level() > FeatureLevel::FIRST;
+        let shard_client = ShardClient::new(node, log.boot_epoch() + 1, placement);
         let mut ownership = Ownership {
             node,
             max_level,
@@ -178,6 +177,7 @@ impl Ownership {
             leaders: LeaderTable::new(cluster.shards),
             shard_client,
             unlogged: UnloggedReceiver::default(),
+            gateway_level: directory.level(),
             directory,
             replicas: Replicas::default(),
 
@@ -189,7 +189,6 @@ impl Ownership {
             catch_up: super::catch_up::CatchUp::Waiting,
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
             founding: FoundingGrace::new(now),
-            owes_level_event,
             fenced_by,
             transfers: LeadershipTransfers::default(),
             boot_epoch_record: Lsn(0),
@@ -212,14 +211,12 @@ impl Ownership {
         ownership.reconcile_replicas();
         let mut numbers = Rng::from_seed(seed).fork("introduction");
         let folder = ownership.log.data_dir_id(numbers.next_u64());
-        ownership.boot_epoch_record = ownership.log.increment_boot_epoch();
-        let mut own = Introduction { folder, life: ownership.log.boot_epoch(), start: numbers.next_u64() };
-        if max_level >= FeatureLevel::START_HISTORY {
-            own.start = rollback::recorded_process_id(own.start);
-            // The introduction waits for this record. Otherwise a crash could lose a start that a peer
-            // remembers, and the peer would take this directory for a copy.
-            ownership.boot_epoch_record = ownership.log.record_start(own);
-        }
+        ownership.log.increment_boot_epoch();
+        let start = rollback::recorded_process_id(numbers.next_u64());
+        let own = Introduction { folder, life: ownership.log.boot_epoch(), start };
+        // The introduction waits for this record. Otherwise a crash could lose a start that a peer
+        // remembers, and the peer would take this directory for a copy.
+        ownership.boot_epoch_record = ownership.log.record_start(own);
         ownership.peers.set_introduction(own);
         Ok(ownership)
     }

@@ -67,6 +67,8 @@ impl ShardReplica {
         limits: QueueLimits,
     ) -> Self {
         group.validate_snapshots();
+        group.enable_deferred_syncs();
+        group.delay_transfers();
         let state = ShardState::new(shard, placement);
         let arrivals = Arrivals::new(group.last());
         ShardReplica {
@@ -270,8 +272,6 @@ impl ShardReplica {
         }
         if is_dirty {
             self.apply_committed(cx);
-            let drains = self.state.level() >= FeatureLevel::DRAINED_TRANSFERS;
-            self.group.get_mut_untracked().delay_transfers(drains);
         }
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves() && leader.has_work()) {
             let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
@@ -312,7 +312,6 @@ impl ShardReplica {
     /// state.
     fn advance_group(&mut self, log: &mut NodeLog, cx: &mut NodeContext<'_>) {
         let mut messages = Vec::new();
-        self.group.enable_deferred_syncs(self.state.level() >= FeatureLevel::DEFERRED_SYNCS);
         self.group.advance(log, &mut messages);
         let shard = self.shard;
         for (to, message) in messages {
@@ -388,9 +387,20 @@ impl ShardReplica {
                 is_accepted: proposed
             });
             self.leader.as_mut().expect("the leader state was just created").note_proposed(proposed);
+            if proposed {
+                self.raise_level(turn);
+            }
             if proposed && self.clock.ends_outage() {
                 self.propose_downtime(DowntimeOp::Resume, at);
             }
+        }
+    }
+
+    /// Lets a leader that does not serve yet propose the feature level that it needs for serving.
+    fn raise_level(&mut self, turn: &Turn) {
+        let clock = self.read_clock(turn);
+        if let Some(leader) = self.leader.as_mut().filter(|it| !it.serves() && !it.needs_first_entry()) {
+            leader.raise_level(&self.state, &mut self.group, FeatureLevel::OLDEST_SERVED, clock);
         }
     }
 
@@ -471,12 +481,13 @@ impl ShardReplica {
             let time = self.clock.time(self.state.time(), cx.turn.now(), cx.turn.wall());
             let leader_cx = &mut cx.for_leader(&self.state, time);
             // The gateways learn of a new recording subscription before its client does.
-            if leader.serves() && entry.op.publish().is_none() {
+            let has_served = leader.serves();
+            if has_served && entry.op.publish().is_none() {
                 leader.announce_recorded_filters(leader_cx);
             }
             leader.on_applied(term, &entry, verdict, &mut effects, leader_cx);
             // The first request can publish a will, whose time must not follow the previous leader's clock.
-            if matches!(entry.op, Op::Lead(_)) && leader.serves() {
+            if !has_served && leader.serves() {
                 let clock = ClockReading { time, now: cx.turn.now() };
                 leader.log_system_clock(&self.state, &mut self.group, cx.turn, clock);
             }
@@ -507,6 +518,7 @@ impl ShardReplica {
             self.group.get_mut_untracked().retain_for_catch_up(!self.state.segments().is_empty());
             self.group.get_mut_untracked().compact_log(self.state.size());
         }
+        self.raise_level(turn);
         let clock = self.read_clock(turn);
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));

@@ -48,9 +48,6 @@ pub(crate) struct Admission {
     awaits_restore: bool,
     /// Identifies this *site*, a cluster or a standalone node, to bridges.
     site: Option<u64>,
-    /// Whether sessions are owned by users. If so, a user cannot take over another user's
-    /// connection.
-    sessions_have_owners: bool,
     /// Whether clients without a user name may connect.
     allows_anonymous: bool,
     /// The client identifiers on which another user's clean start was refused, with their owners, until the driver takes them.
@@ -67,14 +64,9 @@ impl Admission {
             is_stopping: false,
             awaits_restore: false,
             site: None,
-            sessions_have_owners: false,
             allows_anonymous: true,
             blocking_sessions: Vec::new(),
         }
-    }
-
-    pub(super) fn sessions_have_owners(&self) -> bool {
-        self.sessions_have_owners
     }
 
     /// Records that a clean start was refused because `owner` owns the session of `client_id`.
@@ -239,11 +231,6 @@ impl Admission {
 
     pub(super) fn has_site(&self) -> bool {
         self.site.is_some()
-    }
-
-    /// Enables session ownership: a session belongs to the user who created it.
-    pub(crate) fn enable_session_ownership(&mut self) {
-        self.sessions_have_owners = true;
     }
 
     /// Sets whether clients without a user name may connect. If not, an existing anonymous session

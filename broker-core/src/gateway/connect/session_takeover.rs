@@ -54,7 +54,7 @@ impl Gateway {
     /// still waiting to be attached to the session is closed immediately. Connections of other
     /// users are not affected.
     pub(super) fn freeze(&mut self, client_id: &ByteString, claim: &Claim) -> OldConnection {
-        let may_take_over = |user: &Owner| !self.admission.sessions_have_owners() || claim.covers(user);
+        let may_take_over = |user: &Owner| claim.covers(user);
         let attaching: Vec<ConnId> = self
             .conns
             .attaching_of(client_id)
@@ -192,9 +192,7 @@ impl Gateway {
     /// Whether a connection that is waiting to be attached could take over the session of
     /// `client_id`, which `user` owns.
     fn is_claimed(&self, client_id: &ByteString, user: &Owner) -> bool {
-        self.conns
-            .attaching_of(client_id)
-            .any(|(claimant, _)| !self.admission.sessions_have_owners() || claimant == *user)
+        self.conns.attaching_of(client_id).any(|(claimant, _)| claimant == *user)
     }
 
     /// Refuses a CONNECT because a backup is being loaded.

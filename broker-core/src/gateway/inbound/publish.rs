@@ -78,7 +78,6 @@ impl Client<'_> {
         let receive_max = if self.conn.is_local_bridge() { u32::MAX } else { u32::from(limits.receive_max) };
         let acknowledged = publish.id.map(|packet| (packet, publish.qos));
         let must_shed = self.shared.load_shedder.must_shed(&publish) && !self.conn.is_peer;
-        let can_query_ids = self.shared.turn.annotator.level >= FeatureLevel::PACKET_ID_QUERIES;
         if let Some(packet) = publish.id.filter(|_| self.repeats_restored_publish(&publish)) {
             self.answer(Receipt::new(id, ResponseKind::PubRec(packet)), ReasonCode::Success);
             return Ok(());
@@ -126,9 +125,7 @@ impl Client<'_> {
             return self.refuse_character(&publish, &topic, character);
         }
         let connected = self.connected();
-        // At feature level 1, refusing a QoS 2 retransmission releases its packet identifier. If the client
-        // missed that refusal, its next retransmission would be delivered a second time.
-        if must_shed && (can_query_ids || !publish.dup || publish.qos != QoS::ExactlyOnce) {
+        if must_shed {
             return self.refuse_for_memory(&publish, &topic);
         }
         // No shard stores a clean session's identifiers, so only this set detects a retransmission.
@@ -141,10 +138,9 @@ impl Client<'_> {
         // A bridge marks an empty message whose RETAIN flag the remote broker may have cleared.
         let may_have_lost_retain = !message.retain && self.conn.is_local_bridge() && is_marked();
         let is_deletion = message.payload.is_empty() && (message.retain || may_have_lost_retain);
-        // The bridges of older versions would forward the marks.
+        // The bridges of older versions would forward the mark of a repetition.
         let level = self.shared.turn.annotator.level;
         if may_have_lost_retain
-            || (is_copy && level < FeatureLevel::MESSAGE_MARKS)
             || (level < FeatureLevel::UNRECORDED_COPIES && !self.conn.is_peer && message.is_repetition())
         {
             message.properties.subscription_ids.clear();

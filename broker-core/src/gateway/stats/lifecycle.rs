@@ -2,7 +2,6 @@
 
 use super::presence::Presence;
 use crate::activity::{Close, Usage};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
 use crate::event::ClientIdentity;
@@ -44,7 +43,7 @@ impl Client<'_> {
         if let Some((activity, now_ms)) = turn.recorder() {
             activity.devices.on_connected(self.id, &self.conn.identity(), now_ms);
         }
-        if let Some(op) = presence.on_connected(self.id, self.conn, clean_start, turn) {
+        if let Some(op) = presence.on_connected(self.id, self.conn, clean_start) {
             report(intents, connected.session.incarnation.shard(), op);
         }
     }
@@ -84,7 +83,6 @@ impl Gateway {
         closed.into_iter().for_each(|op| report(intents, session.shard(), op));
         if let Some((shard, position)) = connected.first_unacknowledged_resend()
             && !CLOSED_BY_BROKER.contains(&reason)
-            && turn.annotator.level >= FeatureLevel::CONNECTION_REPORTS
         {
             report(intents, shard, ConnectionOp::Stuck { session, position });
             if connected.cold.resent.first() == Some(&(shard, position)) {
@@ -99,23 +97,6 @@ impl Gateway {
         if let Some(activity) = &mut self.shared.turn.activity {
             activity.devices.explain(identity, why, explained);
         }
-    }
-
-    /// Once the feature level allows it, hands the connections that this gateway has announced to their home
-    /// shards, which outlive this node. Returns whether there were any.
-    pub(crate) fn hand_over_presence(&mut self) -> bool {
-        let Shared { turn, presence, intents, .. } = &mut self.shared;
-        if !presence.has_own_announcements || turn.annotator.level < FeatureLevel::CONNECTION_REPORTS {
-            return false;
-        }
-        for (id, info, connected_at) in presence.hand_over() {
-            if let Some(connected) = self.conns.get(id).and_then(|conn| conn.established()) {
-                let (session, announced_at) = (connected.session, Some(connected_at));
-                let op = ConnectionOp::Connected { session, info, details: "".into(), announced_at };
-                report(intents, session.incarnation.shard(), op);
-            }
-        }
-        true
     }
 
     pub(crate) fn presence(&mut self) -> &mut Presence {

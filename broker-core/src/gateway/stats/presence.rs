@@ -1,10 +1,6 @@
 //! Reports connects and disconnects for the [presence events](crate::shard::presence), with EMQX's topics and
 //! field names.
-//!
-//! Below feature level 5 the gateway publishes the events itself, so they end with its node. When the level
-//! rises, it hands the open connections to the shards.
 
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, NodeId};
 use crate::codec::ReasonCode;
 use crate::event::{DropReason, Event};
@@ -26,8 +22,6 @@ pub(crate) struct Presence {
     /// Set while the messages are enabled.
     pub(crate) node: Option<NodeId>,
     connections: BTreeMap<ConnId, Stage>,
-    /// Whether a connection may be in [`Stage::AnnouncedByGateway`].
-    pub(super) has_own_announcements: bool,
     pending: Vec<Message>,
     pending_bytes: u64,
     /// The `$SYS` statistics that wait for the next batch. Steady reconnects would otherwise starve them.
@@ -40,8 +34,6 @@ enum Stage {
     /// The client has dialled this port, and has no CONNACK yet.
     Accepted(u16),
     AnnouncedByShard,
-    /// With the value of `connected_at`.
-    AnnouncedByGateway(Box<ConnectionInfo>, u64),
 }
 
 impl Presence {
@@ -67,7 +59,6 @@ impl Presence {
         id: ConnId,
         conn: &Conn,
         clean_start: bool,
-        turn: &mut Turn,
     ) -> Option<ConnectionOp> {
         let (node, connected) = self.node.zip(conn.established())?;
         let port = if let Some(Stage::Accepted(port)) = self.connections.get(&id) { *port } else { 0 };
@@ -75,34 +66,9 @@ impl Presence {
         let (keep_alive_s, expiry_s) = (connected.keep_alive.interval_s(), connected.expiry_s);
         let session = format!(r#""clean_start":{clean_start},"expiry_interval":{expiry_s}"#);
         let details = format!(r#""connack":0,"keepalive":{keep_alive_s},{session}"#);
-        if turn.annotator.level >= FeatureLevel::CONNECTION_REPORTS {
-            self.connections.insert(id, Stage::AnnouncedByShard);
-            return Some(ConnectionOp::Connected {
-                session: connected.session,
-                info,
-                details: details.into(),
-                announced_at: None,
-            });
-        }
-        let now_ms = unix_ms(turn);
-        self.push(info.connected(&details, now_ms, now_ms), turn);
-        self.connections.insert(id, Stage::AnnouncedByGateway(Box::new(info), now_ms));
-        self.has_own_announcements = true;
-        None
-    }
-
-    /// Returns the connections that the gateway has announced, each with its `connected_at`, and leaves their
-    /// `disconnected` events to the shards.
-    pub(super) fn hand_over(&mut self) -> Vec<(ConnId, ConnectionInfo, u64)> {
-        self.has_own_announcements = false;
-        let mut own = Vec::new();
-        for (id, stage) in &mut self.connections {
-            if let Stage::AnnouncedByGateway(info, connected_at) = stage {
-                own.push((*id, (**info).clone(), *connected_at));
-                *stage = Stage::AnnouncedByShard;
-            }
-        }
-        own
+        self.connections.insert(id, Stage::AnnouncedByShard);
+        let (session, details) = (connected.session, details.into());
+        Some(ConnectionOp::Connected { session, info, details, announced_at: None })
     }
 
     /// Like [`Presence::on_connected`], for the end of any connection. The end of an announced connection is
@@ -116,19 +82,14 @@ impl Presence {
     ) -> Option<ConnectionOp> {
         let stage = self.connections.remove(&id);
         let connected = conn.established().filter(|_| conn.is_client())?;
-        let (info, connected_at) = match stage {
-            Some(Stage::AnnouncedByShard) => {
-                let (session, reason) = (connected.session, reason_name(reason).into());
-                return Some(ConnectionOp::Closed { session, reason });
-            }
-            Some(Stage::AnnouncedByGateway(info, connected_at)) => (*info, connected_at),
-            // The client has connected before the events were turned on.
-            Some(Stage::Accepted(_)) | None => {
-                let info = describe(self.node?, conn, connected, 0);
-                let age = turn.now().saturating_since(conn.counters.since);
-                (info, turn.annotator.system_time(turn.wall()).saturating_sub(age).as_millis())
-            }
-        };
+        if matches!(stage, Some(Stage::AnnouncedByShard)) {
+            let (session, reason) = (connected.session, reason_name(reason).into());
+            return Some(ConnectionOp::Closed { session, reason });
+        }
+        // The client has connected before the events were turned on.
+        let info = describe(self.node?, conn, connected, 0);
+        let age = turn.now().saturating_since(conn.counters.since);
+        let connected_at = turn.annotator.system_time(turn.wall()).saturating_sub(age).as_millis();
         self.push(info.disconnected(&reason_name(reason), connected_at, unix_ms(turn)), turn);
         None
     }

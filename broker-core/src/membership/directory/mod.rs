@@ -135,8 +135,8 @@ pub(crate) enum MetaOp {
     Gone(NodeId),
     /// The no-op entry that a new leader of the meta group appends.
     Lead,
-    /// Raises the feature level to `level`, which all members in directory `version` support.
-    /// Ignored if the directory has changed since.
+    /// Raises the feature level to `level`, which is [`FeatureLevel::OLDEST_SERVED`] or which all members
+    /// in directory `version` support. Ignored if the directory has changed since.
     Raise { version: u64, level: FeatureLevel },
     /// Changes the replicated settings.
     Settings { id: ChangeId, change: SettingsChange },
@@ -238,6 +238,12 @@ impl Directory {
     /// The feature level that the cluster uses.
     pub fn level(&self) -> FeatureLevel {
         self.level
+    }
+
+    /// The feature level that members must support, and at which they serve clients. It exceeds
+    /// [`Directory::level`] until a new or older cluster has committed [`FeatureLevel::OLDEST_SERVED`].
+    pub(crate) fn required_level(&self) -> FeatureLevel {
+        self.level.max(FeatureLevel::OLDEST_SERVED)
     }
 
     /// The version, which increases with every change. 0 for the empty directory of a joining node.
@@ -480,7 +486,8 @@ impl Directory {
         Placement::new(self.shards).with_key_levels(self.key_levels)
     }
 
-    /// Sets the shard key of a new cluster. Older versions know only 0, the whole topic.
+    /// Sets the shard key of a new cluster, and the lowest feature level that can store it. All founders
+    /// must start from the same state, so this level stays as it is in every release.
     pub(crate) fn with_key_levels(self, key_levels: u8) -> Self {
         let level = if key_levels == 0 { FeatureLevel::FIRST } else { FeatureLevel::SHARD_KEYS };
         Directory { key_levels, level, ..self }

@@ -4,7 +4,6 @@
 //! and its answer are late. `docs/internals/syncs.md` has the argument for each.
 
 use super::ShardState;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::is_archive;
 use crate::codec::QoS;
 use crate::shard::entry::{Attachment, Detach, Op};
@@ -50,11 +49,9 @@ impl ShardState {
             || self.topics.shared.matches(topic)
     }
 
-    /// Whether no connected client would receive a message on `topic`, and all gateways expect its deferral.
+    /// Whether no connected client would receive a message on `topic`.
     fn is_unwatched(&self, topic: &TopicName) -> bool {
-        self.level() >= FeatureLevel::DEFERRED_QOS0
-            && !self.has_connected_subscriber(topic)
-            && self.subscriber_gateways(topic).is_empty()
+        !self.has_connected_subscriber(topic) && self.subscriber_gateways(topic).is_empty()
     }
 
     fn is_queue_within_span(&self, session: Attachment) -> bool {

@@ -81,7 +81,6 @@ impl HealthLog {
     /// Records an event, if it concerns the node's health.
     pub(crate) fn note(&mut self, event: &Event) {
         const RESTORE: &str = "put back the latest data directory of the node if it still exists";
-        const UPGRADE: &str = "upgrade the node to the version that the other members run";
         let (subject, kind, text) = match event {
             Event::Dropped { .. } | Event::BacklogDropped { .. } | Event::PublishRefused { .. } => {
                 return self.drops.note(event);
@@ -126,22 +125,12 @@ impl HealthLog {
                      data directory, and save them with `quorate backup --data` (docs/guide/recovery.md)"
                 ),
             ),
-            Event::PeerProgramTooOld { peer, level, newest } => (
-                Subject::Peer(*peer),
-                "program_too_old",
-                format!(
-                    "the installed binary supports feature levels up to {newest}, but the cluster \
-                     uses feature level {level}; {UPGRADE}"
-                ),
-            ),
-            Event::ProgramTooOld { level, newest } => (
-                Subject::Own,
-                "program_too_old",
-                format!(
-                    "the installed binary supports feature levels up to {newest}, but the cluster \
-                     uses feature level {level}; {UPGRADE}"
-                ),
-            ),
+            Event::PeerProgramTooOld { peer, level, newest } => {
+                (Subject::Peer(*peer), "program_too_old", newest.describe_refusal(*level))
+            }
+            Event::ProgramTooOld { level, newest } => {
+                (Subject::Own, "program_too_old", newest.describe_refusal(*level))
+            }
             _ => return,
         };
         self.problems.insert((subject, kind), text);

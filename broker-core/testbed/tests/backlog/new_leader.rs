@@ -1,21 +1,13 @@
 //! A new leader lacks a segment file, and needs a lagging replica for its quorum.
 
 use super::expiry::publish_expiring;
-use super::{WAIT, corrupt, damaged_files, files, logged, publish_readings, readings, with_logger_at};
-use broker_core::FeatureLevel;
+use super::{WAIT, corrupt, damaged_files, files, logged, publish_readings, readings, with_logger};
 use broker_core::internal::backlog::Overflow;
 use quorate_testbed::prelude::*;
 
-/// The last level whose leaders cannot tell a lost file from an obsolete one.
-const OLDER: FeatureLevel = FeatureLevel::new(4);
-
 /// Three replicas, of which node 1 is down. Also returns the connection of a publisher.
 fn with_lagging_replica() -> (Testbed, ConnId) {
-    with_lagging_replica_at(FeatureLevel::NEWEST)
-}
-
-fn with_lagging_replica_at(max_level: FeatureLevel) -> (Testbed, ConnId) {
-    let (mut bed, sensor) = with_logger_at(max_level, Shape::cluster(3, 1, 3), Overflow::DropNewest);
+    let (mut bed, sensor) = with_logger(Shape::cluster(3, 1, 3), Overflow::DropNewest);
     bed.kill(1);
     bed.advance(WAIT);
     (bed, sensor)
@@ -55,30 +47,10 @@ fn files_deleted_ahead_of_the_durable_commit_index_do_not_block_the_shard() {
 }
 
 #[test]
-fn file_that_an_older_leader_has_lost_is_repaired_after_the_snapshot_is_installed() {
-    let (mut bed, sensor) = with_lagging_replica_at(OLDER);
-    publish_readings(&mut bed, sensor, 0..200);
-    bed.advance(WAIT);
-    let intact = files(&mut bed, 3);
-    let lost = intact.keys().next().expect("a file");
-    bed.files(2).0.remove(lost);
-    bed.kill(3);
-    bed.restart_node(2);
-    bed.start(1);
-    bed.advance(3 * WAIT);
-    assert_eq!(bed.leaders(1), [2]);
-    assert!(!files(&mut bed, 1).contains_key(lost));
-    bed.start(3);
-    bed.advance(WAIT);
-    (1..=3).for_each(|node| assert!(files(&mut bed, node) == intact, "node {node}"));
-    assert_eq!(logged(&mut bed), readings(0..200));
-}
-
-#[test]
 fn file_that_the_leader_cannot_read_is_fetched_from_another_replica_before_the_snapshot_is_installed() {
     let damages: [fn(&mut Testbed, u32, &str); 2] = [corrupt, remove];
-    for (damage, level) in damages.into_iter().flat_map(|it| [(it, OLDER), (it, FeatureLevel::NEWEST)]) {
-        let (mut bed, sensor) = with_lagging_replica_at(level);
+    for damage in damages {
+        let (mut bed, sensor) = with_lagging_replica();
         publish_readings(&mut bed, sensor, 0..200);
         bed.advance(WAIT);
         let intact = files(&mut bed, 3);

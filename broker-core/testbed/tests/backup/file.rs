@@ -36,12 +36,12 @@ fn unusable_file_changes_nothing() {
 
 /// Without annotations, formats 2 and 3 differ only in the preamble.
 #[test]
-fn file_of_format_2_is_restored_at_level_3() {
+fn file_of_format_2_is_restored() {
     let mut file = populated(SINGLE).backup();
     file[8] = 2;
     let crc = crc32c::crc32c(&file[..12]);
     file[12..16].copy_from_slice(&crc.to_le_bytes());
-    let mut target = Testbed::with(SINGLE, |config| config.max_level = broker_core::FeatureLevel::new(3));
+    let mut target = Testbed::new(SINGLE);
     target.restore(&file).expect("the file is intact");
     assert_is_populated(&mut target);
 }

@@ -1,7 +1,6 @@
 //! Queued QoS 0 for a bridge.
 
 use super::{config, connack, publishes, queued};
-use broker_core::FeatureLevel;
 use broker_core::internal::annotation::MessageOptions;
 use broker_core::internal::bridge::{BridgeConfig, Rule};
 use quorate_testbed::prelude::*;
@@ -9,12 +8,12 @@ use quorate_testbed::prelude::*;
 const READINGS: [&str; 3] = ["1", "2", "3"];
 
 /// Publishes the readings with QoS 0 while the remote broker is down, and restarts the nodes.
-fn after_outage(shape: Shape, qos: QoS, max_level: FeatureLevel) -> Testbed {
+fn after_outage(shape: Shape, qos: QoS) -> Testbed {
     let mut options = MessageOptions::default();
     options.queue_qos0.push(topic_filter("out/queued"));
     let outgoing = vec![Rule::new("out/#", qos, "", "").expect("a valid rule")];
     let mut bed = Testbed::with(shape, |node| {
-        (node.messages, node.max_level) = (Some(options), max_level);
+        node.messages = Some(options);
         node.bridges.push(BridgeConfig { outgoing, incoming: Vec::new(), ..config() });
     });
     let sensor = bed.connect_with(clean("sensor"));
@@ -29,7 +28,7 @@ fn after_outage(shape: Shape, qos: QoS, max_level: FeatureLevel) -> Testbed {
 #[test]
 fn readings_wait_until_the_remote_broker_acknowledges_them() {
     for (shape, qos) in [(SINGLE, QOS1), (THREE, QOS2)] {
-        let mut bed = after_outage(shape, qos, FeatureLevel::NEWEST);
+        let mut bed = after_outage(shape, qos);
         for acknowledges in [false, true] {
             let remote = bed.accept(connack(true));
             bed.advance(Duration::from_secs(1));
@@ -48,16 +47,9 @@ fn readings_wait_until_the_remote_broker_acknowledges_them() {
 #[test]
 fn a_rule_with_qos0_queues_readings_and_keeps_their_qos() {
     for shape in [SINGLE, THREE] {
-        let mut bed = after_outage(shape, QOS0, FeatureLevel::NEWEST);
+        let mut bed = after_outage(shape, QOS0);
         let remote = bed.accept(connack(true));
         bed.advance(Duration::from_secs(1));
         assert_eq!(publishes(&mut bed, remote), READINGS.map(|text| message("out/queued", text)));
     }
-}
-
-#[test]
-fn level_4_queues_no_qos0_for_a_bridge() {
-    let mut bed = after_outage(SINGLE, QOS1, FeatureLevel::new(4));
-    let remote = bed.accept(connack(true));
-    assert_eq!(publishes(&mut bed, remote), []);
 }

@@ -1,7 +1,6 @@
 //! The retained messages of both brokers after an outage.
 
 use super::{answer, config, connack, publishes, queued, rule, start, suback};
-use broker_core::FeatureLevel;
 use broker_core::codec::packet::RetainHandling;
 use broker_core::internal::annotation::{ARRIVAL_PROPERTY, MessageOptions};
 use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
@@ -207,20 +206,17 @@ fn an_update_that_outlasts_the_outage_keeps_its_own_expiry() {
 }
 
 #[test]
-fn an_expired_update_is_dropped_without_retained_messages_or_below_level_6() {
-    for (retains, max_level) in [(false, FeatureLevel::NEWEST), (true, FeatureLevel::new(5))] {
-        let mut bed = Testbed::with(SINGLE, |node| {
-            node.max_level = max_level;
-            node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
-        });
-        let client = bed.connect("client", false);
-        begin_outage(&mut bed, client, None);
-        bed.publish(client, retained_for("new", 20));
-        bed.advance(Duration::from_secs(30));
-        let mut accepted = connack(true);
-        accepted.properties.retain_available = Some(retains);
-        let remote = bed.accept(accepted);
-        assert_eq!(serve(&mut bed, remote), [""; 0]);
-        assert_eq!(queued(&bed), 0);
-    }
+fn an_expired_update_is_dropped_without_retained_messages() {
+    let mut bed = Testbed::with(SINGLE, |node| {
+        node.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+    });
+    let client = bed.connect("client", false);
+    begin_outage(&mut bed, client, None);
+    bed.publish(client, retained_for("new", 20));
+    bed.advance(Duration::from_secs(30));
+    let mut accepted = connack(true);
+    accepted.properties.retain_available = Some(false);
+    let remote = bed.accept(accepted);
+    assert_eq!(serve(&mut bed, remote), [""; 0]);
+    assert_eq!(queued(&bed), 0);
 }

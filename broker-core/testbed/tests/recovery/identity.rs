@@ -2,7 +2,6 @@
 
 use super::{ELECTIONS, SEEDS, cluster, commits_everywhere, reporters};
 use crate::support::{connacks, connect, is_leadership_change, stopped};
-use broker_core::FeatureLevel;
 use quorate_testbed::prelude::*;
 use std::collections::BTreeSet;
 
@@ -24,14 +23,9 @@ fn alerted(bed: &Testbed) -> BTreeSet<u32> {
 
 #[test]
 fn empty_members_beside_a_survivor_neither_vote_nor_serve() {
-    for (seed, survivor) in
-        (0..SEEDS).zip([FeatureLevel::NEWEST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST].repeat(3))
-    {
+    for seed in 0..SEEDS {
         let mut bed = stopped(3, 100 * seed);
-        bed.config.max_level = survivor;
-        bed.start(1);
-        bed.config.max_level = FeatureLevel::NEWEST;
-        (2..=3).for_each(|node| bed.start(node));
+        (1..=3).for_each(|node| bed.start(node));
         bed.advance(ELECTIONS);
         wipe(&mut bed, &[2, 3]);
         (2..=3).for_each(|node| bed.start(node));
@@ -120,27 +114,4 @@ fn a_founder_that_starts_late_joins_the_cluster() {
     let client = connect(&mut bed, 3);
     assert!(commits_everywhere(&mut bed, client, 1));
     assert_eq!((alerted(&bed), fenced(&bed)), (BTreeSet::new(), BTreeSet::new()));
-}
-
-#[test]
-fn upgraded_cluster_gets_an_identity() {
-    let upgraded = |seed| {
-        let mut bed = stopped(3, seed);
-        bed.config.max_level = FeatureLevel::OWNED_SESSIONS;
-        (1..=3).for_each(|node| bed.start(node));
-        bed.config.max_level = FeatureLevel::NEWEST;
-        for node in [1, 2, 3] {
-            bed.advance(ELECTIONS);
-            bed.restart_node(node);
-        }
-        bed.advance(ELECTIONS);
-        assert_eq!(alerted(&bed), BTreeSet::new());
-        bed
-    };
-    let (mut bed, mut other) = (upgraded(100), upgraded(200));
-    bed.kill(3);
-    *bed.log(3) = other.log(3).clone();
-    bed.start(3);
-    bed.settle();
-    assert_eq!(alerted(&bed), [1, 2, 3].into());
 }

@@ -2,6 +2,7 @@
 
 mod damage;
 mod identity;
+mod levels;
 mod replacement;
 mod rollback;
 

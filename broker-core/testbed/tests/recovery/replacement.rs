@@ -2,7 +2,6 @@
 
 use super::ELECTIONS;
 use crate::support::stopped;
-use broker_core::FeatureLevel;
 use broker_core::membership::Change;
 use quorate_testbed::prelude::*;
 
@@ -12,7 +11,6 @@ const NEW: u32 = 4;
 fn a_replica_without_a_snapshot_does_not_count_towards_the_quorum() {
     for (seed, restarts) in (0..4).flat_map(|seed| [(seed, false), (seed, true)]) {
         let mut bed = stopped(3, 100 * seed);
-        bed.config.max_level = FeatureLevel::FIRST;
         (1..=NEW).for_each(|node| bed.start(node));
         bed.advance(ELECTIONS);
         bed.kill(2);
@@ -23,6 +21,8 @@ fn a_replica_without_a_snapshot_does_not_count_towards_the_quorum() {
         // the group keeps its leader but loses its quorum.
         let leader = health.groups[0].leader.expect("the group has a leader");
         bed.kill(if leader.0 == 1 { 3 } else { 1 });
+        // The leader reports its links with its next heartbeat.
+        bed.advance(Duration::from_millis(400));
         if restarts {
             bed.restart_node(NEW);
             bed.settle();

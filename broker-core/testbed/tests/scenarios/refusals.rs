@@ -5,7 +5,6 @@ use broker_core::Broker as _;
 use broker_core::auth::{Action, ClientIds};
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::codec::packet::{PayloadFormat, WillProperties};
-use broker_core::internal::architecture::ownership::FoundingKey;
 use bytes::Bytes;
 use insta::assert_snapshot;
 use quorate_testbed::prelude::*;
@@ -172,28 +171,6 @@ fn qos_2_resend_after_revocation_is_acknowledged_as_a_duplicate() {
     harness.send("pub", Packet::PubRel(ack(1)));
     harness.send("pub", publish("u", "a new one with its identifier", QOS2, 1));
     assert_snapshot!(harness.timeline());
-}
-
-#[test]
-fn pubcomp_for_a_forgotten_identifier_frees_its_receive_maximum_slot() {
-    // At feature level 1, the check for a duplicate releases the packet identifier.
-    let mut bed = Testbed::with(THREE, |config| {
-        (config.max_level, config.key) = (broker_core::FeatureLevel::FIRST, FoundingKey::WHOLE_TOPIC);
-        config.limits.receive_max = 1;
-    });
-    let publisher = bed.connect("publisher", false);
-    bed.send(publisher, publish("t", "taken", QOS2, 1));
-    assert_eq!(bed.next(publisher).map(|packet| matches!(packet, Packet::PubRec(_))), Some(true));
-    bed.drop_connection(publisher);
-    bed.permissions = denying(Action::Publish, &["t"]);
-
-    let publisher = bed.connect("publisher", true);
-    bed.send(publisher, publish("t", "taken", QOS2, 1));
-    assert_eq!(bed.next(publisher), Some(Packet::PubRec(ack(1))));
-    bed.send(publisher, Packet::PubRel(ack(1)));
-    assert!(matches!(bed.next(publisher), Some(Packet::PubComp(ack)) if ack.reason.is_error()));
-    bed.send(publisher, publish("u", "next", QOS1, 2));
-    assert!(matches!(bed.next(publisher), Some(Packet::PubAck(_))));
 }
 
 #[test]

@@ -8,7 +8,6 @@ use crate::architecture::backlog_budget::{BacklogGauge, NodeBacklog};
 use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::{SegmentFiles, SegmentStore, Usage};
 use crate::base::backlog_policy::Headroom;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ShardId;
 use crate::gateway::Turn;
 use crate::raft::Role;
@@ -118,9 +117,6 @@ impl Ownership {
     /// replicas has disk space, and this node has memory. The leader's disk counts like any other: if it
     /// fills up, another member leads.
     fn propose_policies(&mut self, turn: &Turn) -> bool {
-        if self.directory.level() < FeatureLevel::MESSAGE_SEGMENTS {
-            return false;
-        }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
             let (term, headroom) = (replica.serving_since()?, self.headroom(shard));
             let (segments, level) = (replica.state.segments(), self.directory.level());

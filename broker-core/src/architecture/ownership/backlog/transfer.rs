@@ -6,7 +6,6 @@ use super::Backlog;
 use crate::architecture::ownership::Ownership;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame, SegmentFrame};
 use crate::base::collect::CollectBTree as _;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::raft::Role;
@@ -194,8 +193,8 @@ impl Ownership {
     /// Answers `Unavailable`, except for a file that this leader has lost. The follower must wait for that
     /// file, as for a [damaged one](damaged_copy).
     fn on_fetch_of_missing_file(&mut self, from: NodeId, id: SegmentId, out: &mut Frames) {
-        let is_lost = self.max_level >= FeatureLevel::LOST_SEGMENTS
-            && self.replicas.get_mut_untracked(id.shard).is_some_and(|replica| replica.is_segment_live(id));
+        let is_lost =
+            self.replicas.get_mut_untracked(id.shard).is_some_and(|replica| replica.is_segment_live(id));
         if is_lost {
             // The failed read answers the follower, and raises the alert.
             self.backlog.transfers.uploads.entry(id).or_default().insert(from);

@@ -55,7 +55,8 @@ impl AdminBackend for Ownership {
     }
 
     fn is_level_raise_pending(&self) -> bool {
-        self.peers.common_level(&self.directory).is_some_and(|common| common > self.directory.level())
+        self.peers.common_level(&self.directory).unwrap_or(FeatureLevel::OLDEST_SERVED)
+            > self.directory.level()
     }
 
     fn start_read_barrier(&mut self) -> ReadBarrier {
@@ -78,14 +79,10 @@ impl AdminBackend for Ownership {
     }
 
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
-        let level = match &request {
-            Request::Shard(_, op) => op.level(),
-            Request::Settings(_) | Request::Export(_) => FeatureLevel::ADMINISTRATION,
-        };
         if self.fenced_by.is_some() {
             return Err(AdminError::Unavailable);
         }
-        if level > self.directory.level() {
+        if matches!(&request, Request::Shard(_, op) if op.level() > self.directory.required_level()) {
             return Err(AdminError::NotUpgraded);
         }
         let (now, mut out) = (gateway.now(), Vec::new());

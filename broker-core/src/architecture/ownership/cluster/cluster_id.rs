@@ -44,13 +44,12 @@ impl FoundingGrace {
 /// Derives the cluster ID from the log of the meta group.
 ///
 /// The ID is determined by the group's first entry or, in an upgraded cluster, by the entry that
-/// raises the feature level to 3. The leader stores a random ID in such an entry, in the field that
+/// raises the feature level to 3 or above. The leader stores a random ID in such an entry, in the field that
 /// otherwise identifies an operator's request. Every replica that applies the entry adopts that ID.
 #[derive(Debug, Default)]
 pub(crate) struct IdentityLog {
-    /// The random cluster ID that this node proposes as leader. `None` for binaries below feature
-    /// level 3.
-    pub(crate) candidate: Option<u64>,
+    /// The random cluster ID that this node proposes as leader.
+    pub(crate) candidate: u64,
     is_past_first_entry: bool,
     /// The cluster ID that an applied entry has just determined, until the node stores it in its
     /// WAL.
@@ -64,9 +63,9 @@ impl IdentityLog {
     pub(crate) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
         let may_decide = match op {
             MetaOp::Lead => !self.is_past_first_entry,
-            op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::CLUSTER_IDENTITY),
+            op => matches!(op, MetaOp::Raise { .. }),
         };
-        self.candidate.filter(|_| may_decide).map(|number| (IDENTITY_SLOT, number))
+        may_decide.then_some((IDENTITY_SLOT, self.candidate))
     }
 
     /// Records that the replica has restored a snapshot at `index`.
@@ -99,12 +98,13 @@ impl Ownership {
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
     pub(crate) fn adopt_identity(&mut self, id: ClusterId, out: &mut Frames) {
-        if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.log.affiliation().is_some() {
+        if self.log.affiliation().is_some() {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
-        let peers = self.peers.up().iter().filter(|peer| self.peers.exchanges_identity_with(**peer));
-        out.extend(peers.map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }));
+        out.extend(
+            self.peers.up().iter().map(|to| OutgoingFrame { to: *to, frame: Frame::Identity(Some(id)) }),
+        );
     }
 
     /// Handles a peer's cluster identity. The peer sends it during the handshake, and again once it
@@ -128,7 +128,7 @@ impl Ownership {
     /// reported that this node once had other data. Without fencing, this node and other empty
     /// members could found a second cluster.
     pub(crate) fn fence_if_empty(&mut self, by: NodeId, turn: &mut Turn) {
-        if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.fenced_by.is_some() || !self.is_empty() {
+        if self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
         self.fenced_by = Some(by);
@@ -144,10 +144,8 @@ impl Ownership {
     /// its data.
     pub(crate) fn suspends_elections(&self, now: Instant) -> bool {
         let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
-        let is_in_grace = self.max_level >= FeatureLevel::CLUSTER_IDENTITY
-            && now < self.founding.until
-            && self.directory.members().keys().any(is_missing)
-            && self.is_empty();
+        let is_in_grace =
+            now < self.founding.until && self.directory.members().keys().any(is_missing) && self.is_empty();
         // A peer of an older version may hold this cluster's data. It cannot report that this empty node has
         // lost its data, because their handshake fails earlier, at the feature level check.
         let may_be_upgrade =
@@ -159,5 +157,24 @@ impl Ownership {
     /// Whether no replica on this node has an entry beyond its initial state.
     fn is_empty(&self) -> bool {
         self.replicas.raft_groups().all(|(_, group)| group.last() <= INITIAL_INDEX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ClusterId, FeatureLevel, IdentityLog, Index, MetaOp};
+
+    #[test]
+    fn only_the_rise_from_below_level_3_gives_an_older_cluster_an_identity() {
+        let raise = MetaOp::Raise { version: 9, level: FeatureLevel::OLDEST_SERVED };
+        for (from, expected) in
+            [(1, Some(ClusterId::Upgraded(7))), (2, Some(ClusterId::Upgraded(7))), (3, None)]
+        {
+            let mut log = IdentityLog { candidate: 7, ..IdentityLog::default() };
+            log.on_snapshot(Index(20));
+            assert_eq!(log.tag(&MetaOp::Lead), None);
+            log.on_entry(log.tag(&raise), (FeatureLevel::new(from), FeatureLevel::OLDEST_SERVED));
+            assert_eq!(log.decided, expected);
+        }
     }
 }

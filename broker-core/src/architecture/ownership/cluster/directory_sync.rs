@@ -59,7 +59,7 @@ impl Ownership {
     fn directory_frame(&self, update: Option<DirectoryUpdate>) -> Frame {
         match update {
             Some(update) => Frame::Admin(Box::new(AdminFrame::DirectoryUpdate(update))),
-            None => Frame::for_directory(&self.directory),
+            None => Frame::EncodedDirectory(self.directory.encode()),
         }
     }
 

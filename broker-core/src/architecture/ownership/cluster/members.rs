@@ -5,7 +5,8 @@
 //! Each member lists the feature levels that it supports in the peer handshake. The leader of the
 //! meta group raises the cluster's level when it is connected to every member and all of them
 //! support a higher one. A member that does not support the cluster's level receives only a
-//! rejection.
+//! rejection. A new or older cluster first commits [`FeatureLevel::OLDEST_SERVED`] with a majority, and
+//! serves no client before that.
 
 use super::meta_group;
 use super::meta_group::MetaReplica;
@@ -102,10 +103,6 @@ impl Ownership {
 
     /// Handles an operator's request for a membership change.
     pub(crate) fn request_change(&mut self, request: u64, change: Change, turn: &mut Turn) {
-        if let Err(refusal) = self.directory.check_level(&change) {
-            turn.output(Output::MembersChanged { request, result: Err(refusal) });
-            return;
-        }
         self.changes.insert(request, (turn.now(), change));
         let mut out = Vec::new();
         self.send_pending_changes(&mut out);
@@ -180,19 +177,6 @@ impl Ownership {
 
     fn group_setup(&self, group: ShardId) -> GroupSetup {
         GroupSetup { group, node: self.node, seed: self.seed, limits: self.group_limits }
-    }
-
-    /// Emits `LevelRisen` for a cluster founded above feature level 1, because scripts wait for that event.
-    /// Does so once all members are connected, unless the feature level is about to rise anyway.
-    pub(crate) fn report_founding_level(&mut self, turn: &mut Turn) {
-        if self.owes_level_event
-            && self.leaders.leader(META).is_some()
-            && self.directory.members().keys().all(|member| self.peers.linked().contains(member))
-            && self.peers.common_level(&self.directory) == Some(self.directory.level())
-        {
-            self.owes_level_event = false;
-            turn.event(Event::LevelRisen { level: self.directory.level() });
-        }
     }
 }
 

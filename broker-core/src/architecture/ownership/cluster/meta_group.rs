@@ -36,9 +36,11 @@ pub(crate) struct MetaReplica {
 #[derive(Debug)]
 struct MetaLeader {
     term: Term,
-    /// Whether the first entry of the term has been proposed. The next field, `serves`, records
-    /// whether that entry has been applied.
+    /// Whether the first entry of the term has been proposed.
     proposed: bool,
+    /// Whether that entry has been applied.
+    is_current: bool,
+    /// Whether the directory has also reached [`FeatureLevel::OLDEST_SERVED`].
     serves: bool,
     /// The directory version for which the planner has already run.
     planned: Option<u64>,
@@ -126,17 +128,14 @@ impl MetaReplica {
         MetaReplica::chunks(&self.directory)
     }
 
-    /// The current term, if this replica is the leader and has applied the first entry of its term.
+    /// The current term, if this replica is the leader and accepts requests.
     pub(crate) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves).map(|leader| leader.term)
     }
 
-    /// Proposes an operator's membership change, if this replica is the leader and has applied the
-    /// first entry of its term.
+    /// Proposes an operator's membership change, if this replica serves as the leader.
     pub(crate) fn on_change(&mut self, from: NodeId, request: u64, change: Change) {
-        // The requesting node already refuses changes above the cluster's feature level. Check
-        // again, because no member may store such an entry.
-        if self.serving_since().is_some() && self.directory.check_level(&change).is_ok() {
+        if self.serving_since().is_some() {
             self.propose(MetaOp::Change(change), Some((from, request)));
         }
     }
@@ -144,10 +143,7 @@ impl MetaReplica {
     /// Proposes a change of the settings, if this replica serves as the leader.
     pub(crate) fn on_settings_change(&mut self, id: ChangeId, change: SettingsChange) {
         let is_new = |leader: &MetaLeader| leader.serves && !leader.pending_changes.contains(&id);
-        if self.leader.as_ref().is_some_and(is_new)
-            && self.directory.level() >= FeatureLevel::ADMINISTRATION
-            && self.propose(MetaOp::Settings { id, change }, None)
-        {
+        if self.leader.as_ref().is_some_and(is_new) && self.propose(MetaOp::Settings { id, change }, None) {
             self.leader.as_mut().expect("a serving replica has leader state").pending_changes.push(id);
         }
     }
@@ -204,6 +200,7 @@ impl MetaReplica {
             self.leader = Some(MetaLeader {
                 term,
                 proposed: false,
+                is_current: false,
                 serves: false,
                 planned: None,
                 raised: None,
@@ -250,7 +247,8 @@ impl MetaReplica {
         let result = self.directory.apply(&op).map(|()| self.directory.version());
         self.identity.on_entry(asked, (level, self.directory.level()));
         let Some(leader) = self.leader.as_mut() else { return };
-        if op == MetaOp::Lead && leader.term == term {
+        leader.is_current |= op == MetaOp::Lead && leader.term == term;
+        if leader.is_current && !leader.serves && self.directory.level() >= FeatureLevel::OLDEST_SERVED {
             leader.serves = true;
             cx.turn.event(Event::Leading { shard: META, term: term.0 });
             announce(term, cx);
@@ -276,18 +274,20 @@ impl MetaReplica {
         }
     }
 
-    /// Proposes a higher feature level once every member supports it.
+    /// Proposes a higher feature level once every member supports it. A majority suffices for
+    /// [`FeatureLevel::OLDEST_SERVED`], because an absent member that lacks this level will be refused anyway.
     fn raise(&mut self, common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>) {
-        if self.serving_since().is_none() {
+        if !self.leader.as_ref().is_some_and(|leader| leader.is_current) {
             return;
         }
-        let (version, now) = (self.directory.version(), self.directory.level());
-        let Some(level) = common_level(&self.directory).filter(|level| *level > now) else { return };
-        if self.leader.as_ref().is_some_and(|leader| leader.raised != Some((version, level)))
+        let version = self.directory.version();
+        let level = common_level(&self.directory).unwrap_or(FeatureLevel::OLDEST_SERVED);
+        if level > self.directory.level()
+            && self.leader.as_ref().is_some_and(|leader| leader.raised != Some((version, level)))
             && self.propose(MetaOp::Raise { version, level }, None)
         {
             marker!(FeatureLevelProposed);
-            self.leader.as_mut().expect("a serving replica has leader state").raised = Some((version, level));
+            self.leader.as_mut().expect("the leader state was checked above").raised = Some((version, level));
         }
     }
 

@@ -10,7 +10,6 @@
 
 use crate::architecture::disk_quota::deletes_retained;
 use crate::architecture::ownership::Ownership;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::membership::META;
 use crate::raft::DiskDemand;
@@ -141,7 +140,7 @@ impl Ownership {
                 has_assigned_quorum && own.is_none_or(|members| members.is_majority(stores))
             }
         };
-        self.directory.level() < FeatureLevel::DISK_STATUS || !has_quorum
+        !has_quorum
     }
 
     /// Tells the other replicas of `shard` not to count on this one, until it stores entries again.

@@ -14,7 +14,6 @@ use super::Ownership;
 use super::peer::frame::{DiskStatus, Frame, OutgoingFrame};
 use crate::architecture::disk_quota::ENTRY_BYTES;
 use crate::base::collect::CollectBTree as _;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::gateway::Turn;
@@ -152,7 +151,7 @@ impl Ownership {
         own.stalled.retain(|shard, _| {
             self.replicas.get(*shard).is_some_and(|replica| replica.serving_since().is_none())
         });
-        if self.directory.level() < FeatureLevel::DISK_STATUS || (*own == AMPLE && sent.is_empty()) {
+        if *own == AMPLE && sent.is_empty() {
             return;
         }
         let mut out = Vec::new();

@@ -131,7 +131,8 @@ impl ShardLeader {
     }
 
     /// Whether this leader is ready to handle requests. It is ready once it has applied the first
-    /// entry of its term, and therefore every entry that earlier leaders committed.
+    /// entry of its term, and therefore every entry that earlier leaders committed, and once the shard has
+    /// reached [`FeatureLevel::OLDEST_SERVED`].
     pub(super) fn serves(&self) -> bool {
         self.serves
     }

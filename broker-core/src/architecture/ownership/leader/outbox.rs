@@ -5,7 +5,6 @@ use super::pending_answers::Condition;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::raft::RaftGroup;
@@ -139,7 +138,6 @@ impl OutboxStreams {
         let mut rest = cx.state.outbox(to, next.saturating_sub(1));
         if matches!(rest.next(), Some((_, PeerOp::Unbind { .. })))
             && (rest.next().is_some() || self.awaited.get(&to).is_some_and(|awaited| *awaited >= first))
-            && cx.state.level() >= FeatureLevel::DEFERRED_SYNCS
         {
             cx.out.push(OutgoingFrame { to: leader, frame: Frame::Expedite { shard: to } });
         }

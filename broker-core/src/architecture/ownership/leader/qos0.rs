@@ -5,7 +5,6 @@ use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::frame::{
     Frame, Frames, OutgoingFrame, Qos0Sequence, VolatileTarget,
 };
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, Position};
 use crate::base::time::WallTime;
 use crate::codec::QoS;
@@ -139,7 +138,7 @@ impl ShardLeader {
         for (to, (live, targets)) in nodes {
             let (shard, message) = (self.shard, message.clone());
             let frame = Frame::VolatilePush { shard, place, wall: cx.clock.time, message, live, targets };
-            cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, session, cx.state) });
+            cx.out.push(OutgoingFrame { to, frame: with_publisher(frame, session) });
         }
     }
 }
@@ -150,12 +149,10 @@ fn ends_with_qos0(participant: &Participant) -> bool {
     matches!(last.next(), Some((_, Slot::Waiting(queued))) if queued.qos == QoS::AtMostOnce)
 }
 
-/// Adds the publisher's connection to a `VolatilePush`, if the shard's feature level has that format.
-fn with_publisher(frame: Frame, publisher: Attachment, state: &ShardState) -> Frame {
+/// Adds the publisher's connection to a `VolatilePush`.
+fn with_publisher(frame: Frame, publisher: Attachment) -> Frame {
     match frame {
-        Frame::VolatilePush { shard, place, wall, message, live, targets }
-            if state.level() >= FeatureLevel::QOS0_FENCING =>
-        {
+        Frame::VolatilePush { shard, place, wall, message, live, targets } => {
             Frame::VolatilePushFrom { publisher, shard, place, wall, message, live, targets }
         }
         frame => frame,
@@ -164,13 +161,13 @@ fn with_publisher(frame: Frame, publisher: Attachment, state: &ShardState) -> Fr
 
 /// Adds the publisher's connection to the QoS 0 frames of `publish` in `out`, from index `first` on. Other
 /// frames are skipped, because the same entry may also have published other clients' will messages.
-pub(super) fn name_publisher(publish: &Publish, state: &ShardState, out: &mut Frames, first: usize) {
+pub(super) fn name_publisher(publish: &Publish, out: &mut Frames, first: usize) {
     let is_own = |frame: &Frame| matches!(frame, Frame::VolatilePush { message, .. } if message.publisher == publish.message.publisher);
     if !out[first..].iter().any(|one| is_own(&one.frame)) {
         return;
     }
     for OutgoingFrame { to, frame } in out.split_off(first) {
-        let frame = if is_own(&frame) { with_publisher(frame, publish.session, state) } else { frame };
+        let frame = if is_own(&frame) { with_publisher(frame, publish.session) } else { frame };
         out.push(OutgoingFrame { to, frame });
     }
 }

@@ -3,7 +3,6 @@
 
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
-use crate::base::feature_level::FeatureLevel;
 use crate::shard::ShardState;
 use crate::topic::TopicFilter;
 
@@ -14,7 +13,7 @@ impl ShardLeader {
     /// Sends the filters to all connected nodes, unless this leader has already sent the same ones.
     pub(crate) fn announce_recorded_filters(&mut self, cx: &mut LeaderContext<'_>) {
         let is_current = self.recorded_filters.as_ref().is_some_and(|sent| sent.iter().eq(listed(cx.state)));
-        if is_current || cx.state.level() < FeatureLevel::RECORDING {
+        if is_current {
             return;
         }
         self.recorded_filters = Some(listed(cx.state).cloned().collect());

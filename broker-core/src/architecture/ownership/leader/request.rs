@@ -7,6 +7,7 @@ use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::clock::{ClockReading, convert_expiry};
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
@@ -108,7 +109,8 @@ impl ShardLeader {
         cx: &mut LeaderContext<'_>,
     ) {
         let first_frame = cx.out.len();
-        if matches!(entry.op, Op::Lead(_)) && term == self.term {
+        // An entry of this term follows all committed entries of earlier leaders.
+        if !self.serves && term == self.term && cx.state.level() >= FeatureLevel::OLDEST_SERVED {
             self.begin(cx);
             cx.turn.event(Event::Leading { shard: self.shard, term: self.term.0 });
         }
@@ -168,7 +170,7 @@ impl ShardLeader {
             self.dispatch_effect(effect, cx);
         }
         if let Some(publish) = entry.op.publish() {
-            name_publisher(publish, cx.state, cx.out, first_frame);
+            name_publisher(publish, cx.out, first_frame);
         }
     }
 
@@ -189,8 +191,7 @@ impl ShardLeader {
         is_stale
     }
 
-    /// Marks this leader as ready for requests and announces it to the other nodes. Called when the
-    /// first entry of its term is applied.
+    /// Marks this leader as ready for requests and announces it to the other nodes.
     fn begin(&mut self, cx: &mut LeaderContext<'_>) {
         marker!(LeaderServing);
         self.serves = true;

@@ -4,7 +4,6 @@
 use super::ShardLeader;
 use crate::architecture::ownership::clock::ClockReading;
 use crate::architecture::ownership::peer::contacts::Contacts;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::raft::RaftGroup;
 use crate::replication::node_log::NodeLog;
@@ -73,9 +72,6 @@ impl ShardLeader {
         clock: ClockReading,
     ) -> Option<SuspensionOp> {
         self.suspicions.is_stale = false;
-        if state.level() < FeatureLevel::SUSPENSIONS {
-            return None;
-        }
         let alive_from = |node| match log.introduction_of(node) {
             _ if node == own => log.boot_epoch(),
             Some(introduction) if contacts.is_current(node, clock.now) => introduction.life,

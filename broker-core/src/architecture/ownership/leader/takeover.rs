@@ -14,11 +14,11 @@ use std::ops::RangeBounds;
 /// connection. After this timeout, the new CONNECT proceeds without the confirmation.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A query for a client's session, with the connecting user if the gateway sent one.
+/// A query for a client's session, with the connecting user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SessionQuery {
     pub(crate) client_id: ByteString,
-    pub(crate) claim: Option<Claim>,
+    pub(crate) claim: Claim,
 }
 
 /// One gateway's session queries, whose answers are delayed until the session's old connection has
@@ -88,8 +88,7 @@ impl Takeovers {
         cx: &mut LeaderContext<'_>,
     ) {
         let SessionQuery { client_id, claim } = &query;
-        let is_other_user =
-            claim.as_ref().is_some_and(|claim| cx.state.conflicting_owner(client_id, claim).is_some());
+        let is_other_user = cx.state.conflicting_owner(client_id, claim).is_some();
         let record = cx.state.session_of(client_id).filter(|_| !is_other_user);
         // A gateway resends its queries. By then the old connection may have detached, while its delivery
         // progress in other shards is not committed yet.
@@ -131,10 +130,7 @@ impl Takeovers {
         for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.ready) {
             let is_connected = cx.state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
             let last = if is_connected { observed } else { cx.state.last_attachment(&client_id) };
-            let frame = match claim {
-                None => Frame::SessionResponse { shard, client_id, last },
-                Some(Claim { user, .. }) => Frame::UserSessionResponse { shard, client_id, user, last },
-            };
+            let frame = Frame::UserSessionResponse { shard, client_id, user: claim.user, last };
             cx.out.push(OutgoingFrame { to, frame });
         }
     }
@@ -173,14 +169,16 @@ mod tests {
     }
 
     fn ask(takeovers: &mut Takeovers, state: &ShardState) -> Vec<Frame> {
-        let query = SessionQuery { client_id: CLIENT_ID.into(), claim: None };
+        let Op::AttachAs { claim, .. } = attach_as("alice") else { unreachable!("an attach") };
+        let query = SessionQuery { client_id: CLIENT_ID.into(), claim };
         let out = frames(state, |cx| takeovers.on_session_query(REQUESTER, query, cx));
         out.into_iter().map(|sent| sent.frame).collect()
     }
 
     fn answer(takeovers: &mut Takeovers, state: &ShardState) -> Option<Attachment> {
         let out = frames(state, |cx| takeovers.answer_session_queries(cx));
-        let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionResponse { last, .. } }] = out[..] else {
+        let [OutgoingFrame { to: REQUESTER, frame: Frame::UserSessionResponse { last, .. } }] = out[..]
+        else {
             panic!("expected one answer, got {out:?}");
         };
         last

@@ -46,16 +46,13 @@ impl ShardLeader {
         cx: &mut LeaderContext<'_>,
     ) {
         // `applied` is 0 if the shard has dropped this gateway's state, or if the first request is still on
-        // its way. An older gateway cannot tell which, so its lease must expire.
+        // its way. The gateway can tell which, and resends the requests after `last`.
         let applied = cx.state.last_sequence(Producer::Gateway(gateway));
-        if applied > 0 || cx.state.level() >= FeatureLevel::LINK_LANES {
-            // The gateway resends the requests after `last`.
-            let is_bulk = group.uncommitted_bytes() > threshold!(CheapResendBytes, CHEAP_RESEND_BYTES_MAX);
-            let last = if is_bulk { self.pending.last_accepted(gateway, applied) } else { applied };
-            self.last_seen.insert(gateway, cx.clock.now);
-            let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
-            cx.out.push(OutgoingFrame { to: gateway.node, frame });
-        }
+        let is_bulk = group.uncommitted_bytes() > threshold!(CheapResendBytes, CHEAP_RESEND_BYTES_MAX);
+        let last = if is_bulk { self.pending.last_accepted(gateway, applied) } else { applied };
+        self.last_seen.insert(gateway, cx.clock.now);
+        let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
+        cx.out.push(OutgoingFrame { to: gateway.node, frame });
     }
 
     /// Checks the connections that node `from` reports as open. Tells the node to close each
@@ -104,13 +101,7 @@ impl ShardLeader {
         self.publisher_fencing.evict_expired(clock.time, TOMBSTONE_TTL);
         let due = state.next_deadline().is_some_and(|at| at <= clock.time);
         self.outboxes.on_timer(state, clock.now);
-        if state.level().max(self.raised) < level {
-            let entry = Entry { at: clock.time, stamp: None, op: Op::Level(level) };
-            if self.propose(group, &entry, clock.now) {
-                marker!(ShardLevelProposed);
-                self.raised = level;
-            }
-        }
+        self.raise_level(state, group, level, clock);
         let overdue =
             self.deferred_periodic.take_if(|(_, at)| clock.now.saturating_since(*at) >= DEFERRAL_MIN);
         if overdue.is_some_and(|(index, _)| index > group.applied()) {
@@ -153,6 +144,21 @@ impl ShardLeader {
             }
         }
         self.trim_outboxes(group, clock);
+    }
+
+    /// Proposes to raise the shard to the feature level `level`, unless that is unnecessary.
+    pub(crate) fn raise_level(
+        &mut self,
+        state: &ShardState,
+        group: &mut RaftGroup,
+        level: FeatureLevel,
+        clock: ClockReading,
+    ) {
+        let entry = Entry { at: clock.time, stamp: None, op: Op::Level(level) };
+        if state.level().max(self.raised) < level && self.propose(group, &entry, clock.now) {
+            marker!(ShardLevelProposed);
+            self.raised = level;
+        }
     }
 
     /// Logs the offset of this node's system clock from shard time if it has changed, so that all replicas

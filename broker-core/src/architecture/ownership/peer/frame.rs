@@ -1,7 +1,7 @@
 //! The wire format between cluster members: a version byte, then a postcard-encoded [`Frame`].
 //!
 //! An `Introduction` frame is followed by the feature levels that its sender supports. Binaries of
-//! feature level 1 neither send nor read that suffix.
+//! feature level 1 send no such suffix, and must still be told why they are refused.
 
 pub(super) mod push_batch;
 
@@ -13,7 +13,7 @@ use crate::base::ids::{Index, NodeId, Position, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::membership::identity::ClusterId;
-use crate::membership::{Change, Directory, FeatureLevels, IdentityMismatch, Introduction, Refusal};
+use crate::membership::{Change, FeatureLevels, IdentityMismatch, Introduction, Placement, Refusal};
 use crate::message::Message;
 use crate::raft;
 use crate::replication::configuration::Configuration;
@@ -47,9 +47,15 @@ pub(crate) const PUSH_BYTES: u64 = 256 << 10;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Frame {
     /// A Raft message between the replicas of a group.
-    Raft { shard: ShardId, message: Bytes },
+    Raft {
+        shard: ShardId,
+        message: Bytes,
+    },
     /// Announces that the sender leads the group in `term` and is ready to serve requests.
-    LeaderAnnouncement { shard: ShardId, term: Term },
+    LeaderAnnouncement {
+        shard: ShardId,
+        term: Term,
+    },
     /// A request from a gateway to the leader of a shard.
     Request {
         shard: ShardId,
@@ -62,13 +68,27 @@ pub(crate) enum Frame {
         op: Op,
     },
     /// The leader's answer to a `Request`.
-    Answer { shard: ShardId, gateway: GatewayId, sequence: u64, verdict: Verdict },
+    Answer {
+        shard: ShardId,
+        gateway: GatewayId,
+        sequence: u64,
+        verdict: Verdict,
+    },
     /// A gateway asks the shard leader to stream a session's message queue from position `next`, or
     /// from the start if `next` is `None`.
-    Feed { shard: ShardId, session: Attachment, next: Option<Position> },
+    Feed {
+        shard: ShardId,
+        session: Attachment,
+        next: Option<Position>,
+    },
     /// The first reply to a `Feed` without `next`: the queue starts at `base`, and messages below
     /// `sent` may already have been sent to the client.
-    FeedStart { shard: ShardId, session: Attachment, base: Position, sent: Position },
+    FeedStart {
+        shard: ShardId,
+        session: Attachment,
+        base: Position,
+        sent: Position,
+    },
     /// Items of a session's queue, starting at position `first`. The gateway must not send items at
     /// or after position `end` to the client until the shard has committed more of the client's
     /// delivery progress.
@@ -82,13 +102,21 @@ pub(crate) enum Frame {
     },
     /// A gateway asks the leader to stream its hub queue, starting at `next`. The hub queue is the
     /// one queue that a shard keeps for all clean sessions of a gateway.
-    HubFeed { shard: ShardId, gateway: GatewayId, next: Position },
+    HubFeed {
+        shard: ShardId,
+        gateway: GatewayId,
+        next: Position,
+    },
     /// Items of the queue that a shard keeps for all clean sessions of a gateway, starting at
     /// position `first`.
-    HubPush { shard: ShardId, gateway: GatewayId, wall: WallTime, first: Position, items: Vec<HubItem> },
-    /// A QoS 0 publish without RETAIN, for the leader of its topic's shard. It is never
-    /// retransmitted.
-    Volatile { shard: ShardId, session: Attachment, wall: WallTime, message: Rc<Message> },
+    HubPush {
+        shard: ShardId,
+        gateway: GatewayId,
+        wall: WallTime,
+        first: Position,
+        items: Vec<HubItem>,
+    },
+    Retired9(Retired),
     /// A QoS 0 message for the sessions in `targets` and, if `live` is set, for the gateway's
     /// matching clean sessions.
     VolatilePush {
@@ -101,34 +129,61 @@ pub(crate) enum Frame {
     },
     /// Notifies a gateway that the client connection `session` is no longer attached to its MQTT
     /// session and must be closed.
-    Evicted { session: Attachment },
+    Evicted {
+        session: Attachment,
+    },
     /// A gateway lists its connections whose sessions belong to the shard. The leader replies with
     /// `Evicted` for each stale connection.
-    OpenConnections { shard: ShardId, sessions: Vec<Attachment> },
+    OpenConnections {
+        shard: ShardId,
+        sessions: Vec<Attachment>,
+    },
     /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
-    Renew { shard: ShardId, gateway: GatewayId, at: Instant },
+    Renew {
+        shard: ShardId,
+        gateway: GatewayId,
+        at: Instant,
+    },
     /// The leader confirms a lease renewal. It has applied or proposed the gateway's requests up to `last`.
-    Renewed { shard: ShardId, gateway: GatewayId, at: Instant, last: u64 },
+    Renewed {
+        shard: ShardId,
+        gateway: GatewayId,
+        at: Instant,
+        last: u64,
+    },
     /// An operation from the outbox of shard `from`, for the leader of shard `to`.
-    Forward { from: ShardId, to: ShardId, sequence: u64, op: PeerOp },
+    Forward {
+        from: ShardId,
+        to: ShardId,
+        sequence: u64,
+        op: PeerOp,
+    },
     /// Acknowledges `Forward`: shard `to` has applied the outbox of shard `from` up to `upto`.
-    Confirmed { from: ShardId, to: ShardId, upto: u64 },
-    /// A gateway asks for the most recent attachment (connection) of a client's session.
-    SessionQuery { shard: ShardId, client_id: ByteString },
-    /// The answer to `SessionQuery`: the session's most recent connection. Sent once that connection
-    /// has ended or cannot be reached. The answer may be stale, so the shard checks it again when
-    /// it attaches the new connection to the session.
-    SessionResponse { shard: ShardId, client_id: ByteString, last: Option<Attachment> },
-    /// The sender's copy of the directory, in the format used at feature level 1.
-    Directory(Box<Directory>),
+    Confirmed {
+        from: ShardId,
+        to: ShardId,
+        upto: u64,
+    },
+    Retired17(Retired),
+    Retired18(Retired),
+    Retired19(Retired),
     /// A membership change requested by an operator, for the leader of the meta group.
-    Change { request: u64, change: Change },
+    Change {
+        request: u64,
+        change: Change,
+    },
     /// The answer to `Change`: the directory version that includes the change, or the reason for
     /// refusing it.
-    Changed { request: u64, result: Result<u64, Refusal> },
+    Changed {
+        request: u64,
+        result: Result<u64, Refusal>,
+    },
     /// Reports to the meta group's leader that the committed configuration of `group` matches the
     /// assignment of `epoch`.
-    Settled { group: ShardId, epoch: u64 },
+    Settled {
+        group: ShardId,
+        epoch: u64,
+    },
     /// Sends a QoS 0 message from a `VolatilePush` back to the shard leader as undelivered, because
     /// the connections in `targets` are closed.
     Returned {
@@ -140,29 +195,44 @@ pub(crate) enum Frame {
     },
     /// Sent after a client has reconnected. Asks the gateway of the old connection to confirm that
     /// it has sent all QoS 0 messages that it could not deliver back to the leader.
-    Recall { shard: ShardId, session: Attachment },
+    Recall {
+        shard: ShardId,
+        session: Attachment,
+    },
     /// The answer to `Recall`: the gateway has sent all QoS 0 messages that it could not deliver on
     /// this connection back to the leader.
-    Recalled { shard: ShardId, session: Attachment },
+    Recalled {
+        shard: ShardId,
+        session: Attachment,
+    },
     /// Asks a gateway to close this connection, because its client is reconnecting.
-    Yield { session: Attachment },
+    Yield {
+        session: Attachment,
+    },
     /// The answer to `Yield`: the gateway has closed the client's old connection. The connection's
     /// delivery progress and its detachment from the session are committed.
-    Yielded { session: Attachment },
+    Yielded {
+        session: Attachment,
+    },
     /// The sender's identity and supported feature levels. The first frame on each link.
     Introduction(Introduction, #[serde(skip)] FeatureLevels),
     /// Rejects the receiver's handshake: the data directory or boot epoch in its `Introduction`
     /// contradicts what the sender has stored about that member.
     HandshakeRejected(IdentityMismatch),
-    /// The sender's copy of the directory, in the form of [`Directory::encode`].
+    /// The sender's copy of the directory, in the form of [`Directory::encode`](crate::membership::Directory::encode).
     EncodedDirectory(Bytes),
     /// Rejects a receiver whose binary does not support this feature level, which the cluster uses.
     UnsupportedLevel(FeatureLevel),
-    /// Like `SessionQuery`, but names the connecting user. If the session belongs to another user,
-    /// the leader answers immediately and closes no connection.
-    UserSessionQuery { shard: ShardId, client_id: ByteString, claim: Claim },
-    /// The answer to `UserSessionQuery`. Like `SessionResponse`, but applies only to connections of `user`.
-    UserSessionResponse { shard: ShardId, client_id: ByteString, user: Owner, last: Option<Attachment> },
+    Retired32(Retired),
+    /// The answer to a session query: the session's most recent connection. Sent once that connection has
+    /// ended or cannot be reached. It applies only to the new connections of `user`. The answer may be stale,
+    /// so the shard checks it again when it attaches a new connection to the session.
+    UserSessionResponse {
+        shard: ShardId,
+        client_id: ByteString,
+        user: Owner,
+        last: Option<Attachment>,
+    },
     /// QoS 1 and 2 publishes that the gateway offers to the shard's leader for unlogged delivery,
     /// which bypasses the Raft log. They are numbered consecutively from `first`.
     UnloggedPublish {
@@ -197,11 +267,21 @@ pub(crate) enum Frame {
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Lanes are ordered,
     /// so a confirmation also acknowledges the messages sent earlier in `UnloggedPush` frames, up to
     /// sequence number `upto`.
-    LeaderCheck { shard: ShardId, term: Term, upto: u64 },
+    LeaderCheck {
+        shard: ShardId,
+        term: Term,
+        upto: u64,
+    },
     /// The answer to the leadership check `LeaderCheck`. `accepts_leader`: the sender's gateway regards
     /// the receiver as the shard's leader in `term`. `votes`: the sender has a replica of the shard
     /// that has not seen a later term.
-    LeaderCheckResponse { shard: ShardId, term: Term, upto: u64, accepts_leader: bool, votes: bool },
+    LeaderCheckResponse {
+        shard: ShardId,
+        term: Term,
+        upto: u64,
+        accepts_leader: bool,
+        votes: bool,
+    },
     /// One item of the queue for a gateway's clean sessions, whose message the gateway may already
     /// have received outside the Raft log, in a `UnloggedPush`. `unlogged_id` identifies the message
     /// for deduplication.
@@ -218,15 +298,28 @@ pub(crate) enum Frame {
     /// subscribers only on the receiver. If the receiver still follows the leader, it sends
     /// `UnloggedAnswer` directly to `gateway`, and `LeaderCheckResponse` to the leader with its next
     /// heartbeats.
-    DelegateAnswer { shard: ShardId, term: Term, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
+    DelegateAnswer {
+        shard: ShardId,
+        term: Term,
+        upto: u64,
+        gateway: GatewayId,
+        numbers: Vec<u64>,
+    },
     /// Declines a `DelegateAnswer` request to acknowledge the publishes `numbers` on the leader's behalf.
     /// The leader must then acknowledge them itself.
-    DelegationDeclined { shard: ShardId, term: Term, gateway: GatewayId, numbers: Vec<u64> },
+    DelegationDeclined {
+        shard: ShardId,
+        term: Term,
+        gateway: GatewayId,
+        numbers: Vec<u64>,
+    },
     /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
     /// `shards` and, if `meta` is set, the meta group.
-    CoalescedHeartbeat { shards: ShardSet, meta: bool },
-    /// The identity of the sender's cluster, if known. Sent to every peer that supports feature
-    /// level 3, even if the cluster uses a lower level.
+    CoalescedHeartbeat {
+        shards: ShardSet,
+        meta: bool,
+    },
+    /// The identity of the sender's cluster, if known.
     Identity(Option<ClusterId>),
     /// The sender's disk space status, sent when it changes.
     Disk(DiskStatus),
@@ -243,13 +336,23 @@ pub(crate) enum Frame {
         live: bool,
         targets: Vec<VolatileTarget>,
     },
-    /// A `Volatile` for the leader of `term` only. A node may lead again when a delayed frame arrives,
-    /// and another leader may have delivered later messages meanwhile.
-    VolatileInTerm { shard: ShardId, term: Term, session: Attachment, wall: WallTime, message: Rc<Message> },
-    /// An `UserSessionQuery` for the leader of `term` only, in the shard of `client_id`. A node may lead
-    /// again when a delayed query arrives, and another leader may have attached the querying
-    /// connection meanwhile. The query would then close that connection.
-    SessionQueryInTerm { term: Term, client_id: ByteString, claim: Claim },
+    /// A QoS 0 publish without RETAIN, which is never retransmitted. It is for the leader of `term` only: a node
+    /// may lead again when a delayed frame arrives, and another leader may have delivered later messages meanwhile.
+    VolatileInTerm {
+        shard: ShardId,
+        term: Term,
+        session: Attachment,
+        wall: WallTime,
+        message: Rc<Message>,
+    },
+    /// Asks the shard of `client_id` for the session's most recent connection, which the leader first closes
+    /// unless the session belongs to another user. The query is for the leader of `term` only: a node may lead
+    /// again when a delayed query arrives, and the query would then close the connection that sent it.
+    SessionQueryInTerm {
+        term: Term,
+        client_id: ByteString,
+        claim: Claim,
+    },
     /// A step of an administrative command.
     Admin(Box<AdminFrame>),
     /// The transfer of a message segment between replicas.
@@ -263,39 +366,81 @@ pub(crate) enum Frame {
     /// The latency of the sender's WAL writes, sent when it changes.
     DiskLatency(DiskLatency),
     /// Asks the leader to reply with `FeedFlushed` once it has pushed the session's queue. Sent after `Feed`.
-    FlushFeed { shard: ShardId, session: Attachment },
+    FlushFeed {
+        shard: ShardId,
+        session: Attachment,
+    },
     /// The leader has pushed all of the session's queue that the send window allows.
-    FeedFlushed { shard: ShardId, session: Attachment },
+    FeedFlushed {
+        shard: ShardId,
+        session: Attachment,
+    },
     /// A chunk of a large frame, or the link's flow control.
     Link(LinkFrame),
     /// Asks a restarted member whether its data directory has had this start, the last one that the sender
-    /// has accepted. Part of the handshake if both binaries support it, even at a lower cluster level.
+    /// has accepted. Part of the handshake.
     StartQuery(Introduction),
     /// The answer to `StartQuery`.
-    StartResponse { is_in_history: bool },
-    /// The sender's estimates of shard time. Sent if both binaries support it, even at a lower cluster level.
+    StartResponse {
+        is_in_history: bool,
+    },
+    /// The sender's estimates of shard time.
     Clocks(Vec<ClockReport>),
     /// The connection must fetch its session's remaining retained messages, once it has sent its queue up to
     /// `end`. Precedes the QoS 0 messages that must wait for them.
-    RetainedPending { shard: ShardId, session: Attachment, end: Position },
+    RetainedPending {
+        shard: ShardId,
+        session: Attachment,
+        end: Position,
+    },
     /// A `Raft` frame with an append whose sync the follower may defer, until an ordinary append arrives.
-    DeferrableAppend { shard: ShardId, message: Bytes },
+    DeferrableAppend {
+        shard: ShardId,
+        message: Bytes,
+    },
     /// Tells a leader that the sender now waits for its earlier requests, whose sync may be deferred.
-    Expedite { shard: ShardId },
+    Expedite {
+        shard: ShardId,
+    },
     /// Precedes a leadership transfer: the gateway holds its QoS 0 publishes until the next
     /// `LeaderAnnouncement`. The leader has routed `sent` QoS 0 messages in this term.
-    Drain { shard: ShardId, term: Term, sent: u64 },
+    Drain {
+        shard: ShardId,
+        term: Term,
+        sent: u64,
+    },
     /// The answer to `Drain`. Lanes are ordered, so it follows the gateway's last QoS 0 publish, and confirms
     /// the leader's earlier pushes.
-    Drained { shard: ShardId, term: Term, sent: u64 },
+    Drained {
+        shard: ShardId,
+        term: Term,
+        sent: u64,
+    },
     /// A `SessionQueryInTerm` for a connection that was opened at most `age_ms` ago. It
     /// closes no connection that has attached since.
-    SessionQueryWithAge { shard: ShardId, term: Term, client_id: ByteString, claim: Claim, age_ms: u32 },
+    SessionQueryWithAge {
+        shard: ShardId,
+        term: Term,
+        client_id: ByteString,
+        claim: Claim,
+        age_ms: u32,
+    },
     /// Answers a `SessionQueryWithAge` while the client may have a later connection at another node.
-    Superseded { shard: ShardId, client_id: ByteString },
+    Superseded {
+        shard: ShardId,
+        client_id: ByteString,
+    },
     /// The topics whose QoS 0 messages must go through the log, for recording subscriptions. `None` means all.
-    RecordedFilters { shard: ShardId, term: Term, filters: Option<Vec<TopicFilter>> },
+    RecordedFilters {
+        shard: ShardId,
+        term: Term,
+        filters: Option<Vec<TopicFilter>>,
+    },
 }
+
+/// Occupies the number of a frame that only clusters below feature level 3 have sent. It never decodes.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Retired {}
 
 /// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -404,81 +549,74 @@ pub(super) fn variant(value: &impl fmt::Debug) -> String {
 }
 
 impl Frame {
-    /// The frame that carries `directory`, in the format of the cluster's feature level.
-    pub(crate) fn for_directory(directory: &Directory) -> Frame {
-        match directory.level() {
-            FeatureLevel::FIRST => Frame::Directory(Box::new(directory.clone())),
-            _ => Frame::EncodedDirectory(directory.encode()),
-        }
-    }
-
-    /// The lowest feature level that can decode this frame.
+    /// The feature level that has introduced this frame, which determines its version byte.
     pub(super) fn level(&self) -> FeatureLevel {
         match self {
             Frame::Request { op, .. } => op.level(),
             Frame::Change { change, .. } => change.level(),
-            Frame::Changed {
-                result: Err(Refusal::ReplicaCount(_) | Refusal::FixedAddresses | Refusal::AddressTaken(_)),
-                ..
-            } => FeatureLevel::MEMBER_CHANGES,
             Frame::Forward { op, .. } => op.level(),
             Frame::Admin(frame) => frame.level(),
-            Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
-            | Frame::UserSessionQuery { .. }
-            | Frame::UserSessionResponse { .. } => FeatureLevel::OWNED_SESSIONS,
-            Frame::EncodedDirectory(_) | Frame::UnsupportedLevel(_) => FeatureLevel::VERSIONED_FORMATS,
-            Frame::UnloggedPublish { .. }
+            Frame::Answer { verdict, .. } => match verdict {
+                Verdict::NotOwner { .. } => FeatureLevel::SECOND,
+                Verdict::Admin(_) | Verdict::QueueFull | Verdict::PartlyFenced(_) => FeatureLevel::THIRD,
+                Verdict::HubBusy { .. } => FeatureLevel::FOURTH,
+                Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. } => FeatureLevel::FIFTH,
+                Verdict::BehindRefusal => FeatureLevel::SEVENTH,
+                _ => FeatureLevel::FIRST,
+            },
+            Frame::UserSessionResponse { .. }
+            | Frame::EncodedDirectory(_)
+            | Frame::UnsupportedLevel(_)
+            | Frame::UnloggedPublish { .. }
             | Frame::UnloggedAnswer { .. }
             | Frame::UnloggedPush { .. }
             | Frame::LeaderCheck { .. }
             | Frame::LeaderCheckResponse { .. }
             | Frame::HubPushRetry { .. }
             | Frame::DelegateAnswer { .. }
-            | Frame::DelegationDeclined { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
-            Frame::CoalescedHeartbeat { .. } => FeatureLevel::COALESCED_HEARTBEATS,
-            Frame::Identity(_) | Frame::ShardKey(_) => FeatureLevel::CLUSTER_IDENTITY,
-            Frame::Answer { verdict: Verdict::Admin(_), .. } => FeatureLevel::ADMINISTRATION,
-            Frame::Segment(_) | Frame::Answer { verdict: Verdict::QueueFull, .. } => {
-                FeatureLevel::MESSAGE_SEGMENTS
+            | Frame::DelegationDeclined { .. }
+            | Frame::CoalescedHeartbeat { .. } => FeatureLevel::SECOND,
+            Frame::Changed {
+                result: Err(Refusal::ReplicaCount(_) | Refusal::FixedAddresses | Refusal::AddressTaken(_)),
+                ..
             }
-            Frame::Answer { verdict: Verdict::PartlyFenced(_), .. } => FeatureLevel::PROGRESS_BATCHES,
-            Frame::Batch(_) | Frame::PushBatch(_) => FeatureLevel::FRAME_BATCHES,
-            Frame::Disk(_) => FeatureLevel::DISK_STATUS,
-            Frame::Status(_) => FeatureLevel::MEMBER_STATUS,
-            Frame::VolatilePushFrom { .. } | Frame::VolatileInTerm { .. } => FeatureLevel::QOS0_FENCING,
-            Frame::SessionQueryInTerm { .. } => FeatureLevel::SESSION_QUERY_TERMS,
-            Frame::DiskLatency(_) => FeatureLevel::DISK_LATENCY,
-            Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => FeatureLevel::LOSSLESS_HUB_QUEUES,
-            Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
-            Frame::Clocks(_) => FeatureLevel::CLOCK_AGREEMENT,
-            Frame::RetainedPending { .. }
-            | Frame::Answer {
-                verdict: Verdict::CursorOpened { .. } | Verdict::RetainedBatch { .. }, ..
-            } => FeatureLevel::RETAINED_CURSORS,
-            Frame::DeferrableAppend { .. } | Frame::Expedite { .. } => FeatureLevel::DEFERRED_SYNCS,
-            Frame::Drain { .. } | Frame::Drained { .. } => FeatureLevel::DRAINED_TRANSFERS,
-            Frame::SessionQueryWithAge { .. } | Frame::Superseded { .. } => FeatureLevel::SESSION_QUERY_AGES,
-            Frame::RecordedFilters { .. } => FeatureLevel::RECORDING,
-            Frame::Answer { verdict: Verdict::BehindRefusal, .. } => FeatureLevel::LOSSLESS_QUEUES,
-            Frame::Link(_) => FeatureLevel::LINK_LANES,
-            Frame::StartQuery(_) | Frame::StartResponse { .. } => FeatureLevel::START_HISTORY,
+            | Frame::Identity(_)
+            | Frame::ShardKey(_)
+            | Frame::Segment(_)
+            | Frame::Batch(_)
+            | Frame::PushBatch(_)
+            | Frame::Disk(_)
+            | Frame::Status(_)
+            | Frame::VolatilePushFrom { .. }
+            | Frame::VolatileInTerm { .. }
+            | Frame::SessionQueryInTerm { .. } => FeatureLevel::THIRD,
+            Frame::DiskLatency(_) | Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } | Frame::Link(_) => {
+                FeatureLevel::FOURTH
+            }
+            Frame::Clocks(_)
+            | Frame::RetainedPending { .. }
+            | Frame::DeferrableAppend { .. }
+            | Frame::Expedite { .. }
+            | Frame::StartQuery(_)
+            | Frame::StartResponse { .. } => FeatureLevel::FIFTH,
+            Frame::Drain { .. }
+            | Frame::Drained { .. }
+            | Frame::SessionQueryWithAge { .. }
+            | Frame::Superseded { .. }
+            | Frame::RecordedFilters { .. } => FeatureLevel::SIXTH,
             _ => FeatureLevel::FIRST,
         }
     }
 
-    /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader, and
-    /// for `SessionQueryInTerm`, which the receiver first converts to `UserSessionQuery`.
-    pub(crate) fn shard(&self) -> Option<ShardId> {
+    /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader.
+    pub(crate) fn shard(&self, placement: Placement) -> Option<ShardId> {
         match self {
             Frame::Request { shard, .. }
             | Frame::Feed { shard, .. }
             | Frame::FlushFeed { shard, .. }
             | Frame::HubFeed { shard, .. }
-            | Frame::Volatile { shard, .. }
             | Frame::VolatileInTerm { shard, .. }
             | Frame::OpenConnections { shard, .. }
-            | Frame::SessionQuery { shard, .. }
-            | Frame::UserSessionQuery { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Recalled { shard, .. }
             | Frame::Renew { shard, .. }
@@ -488,6 +626,7 @@ impl Frame {
             | Frame::UnloggedPublish { shard, .. }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegationDeclined { shard, .. } => Some(*shard),
+            Frame::SessionQueryInTerm { client_id, .. } => Some(placement.session_shard(client_id)),
             Frame::Forward { to, .. } => Some(*to),
             Frame::Confirmed { from, .. } => Some(*from),
             Frame::Yielded { session } => Some(session.incarnation.shard()),
@@ -518,8 +657,6 @@ impl Frame {
         }
         match postcard::take_from_bytes(body) {
             Ok((frame, [])) => Ok(frame),
-            // Binaries of feature level 1 ignore the bytes after an introduction.
-            Ok((frame @ Frame::Introduction(..), _)) if max_level == FeatureLevel::FIRST => Ok(frame),
             Ok((Frame::Introduction(introduction, _), levels)) => format::exactly(levels)
                 .map(|levels| Frame::Introduction(introduction, levels))
                 .ok_or(BadFrame),
@@ -537,7 +674,7 @@ pub(crate) enum SegmentFrame {
     File(SegmentId, Bytes),
     /// A later committed state no longer refers to the segment, so no leader will read it again.
     Obsolete(SegmentId),
-    /// The sender has no such file. Older versions also send this for a damaged copy.
+    /// The sender has no such file.
     Unavailable(SegmentId),
 }
 

@@ -50,7 +50,7 @@ fn kind(frame: &Frame) -> String {
         Frame::Forward { op, .. } => variant(op),
         Frame::Answer { verdict, .. } => variant(verdict),
         Frame::Change { change, .. } => variant(change),
-        Frame::Volatile { .. } | Frame::VolatileInTerm { .. } => "QoS 0 publish".to_owned(),
+        Frame::VolatileInTerm { .. } => "QoS 0 publish".to_owned(),
         _ => return variant(frame),
     };
     format!("{} ({content})", variant(frame))
@@ -111,7 +111,7 @@ impl Frame {
                 items: vec![(message.payload.clone(), Some(*position))],
                 ..of("HubPushRetry", shard)
             },
-            Frame::Volatile { shard, message, .. } | Frame::VolatileInTerm { shard, message, .. } => {
+            Frame::VolatileInTerm { shard, message, .. } => {
                 unqueued("Volatile", shard, vec![&message.payload])
             }
             Frame::VolatilePush { shard, message, .. } | Frame::VolatilePushFrom { shard, message, .. } => {
@@ -124,15 +124,13 @@ impl Frame {
             Frame::UnloggedPush { shard, messages, .. } => {
                 unqueued("UnloggedPush", shard, messages.iter().map(|it| &it.message.payload).collect())
             }
-            Frame::SessionQuery { client_id, .. }
-            | Frame::UserSessionQuery { client_id, .. }
-            | Frame::SessionQueryWithAge { client_id, .. }
-            | Frame::SessionQueryInTerm { client_id, .. } => FrameView {
-                client_id: Some(client_id.clone()),
-                ..of("SessionQuery", &placement.session_shard(client_id))
-            },
-            Frame::SessionResponse { shard, client_id, .. }
-            | Frame::UserSessionResponse { shard, client_id, .. } => {
+            Frame::SessionQueryWithAge { client_id, .. } | Frame::SessionQueryInTerm { client_id, .. } => {
+                FrameView {
+                    client_id: Some(client_id.clone()),
+                    ..of("SessionQuery", &placement.session_shard(client_id))
+                }
+            }
+            Frame::UserSessionResponse { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionResponse", shard) }
             }
             Frame::LeaderAnnouncement { shard, term } => {

@@ -52,7 +52,7 @@ impl Ownership {
         let pending =
             self.peers.handshakes.iter().filter(|(_, handshake)| !handshake.is_sent).map(|(peer, _)| *peer);
         for peer in pending.collect::<Vec<_>>() {
-            let levels = FeatureLevels::of(self.max_level, self.directory.level());
+            let levels = FeatureLevels::of(self.max_level, self.directory.required_level());
             let frame = Frame::Introduction(self.peers.introduction, levels).encode();
             turn.output(Output::SendPeer { peer, frame });
             let handshake = self.peers.handshakes.entry(peer).or_default();
@@ -73,9 +73,9 @@ impl Ownership {
             turn.event(Event::PeerFrameRefused { peer });
             return;
         }
-        if !self.peers.check_peer_levels(peer, levels, self.directory.level(), turn) {
-            self.peers.handshakes.entry(peer).or_default().is_outdated =
-                levels.newest < self.directory.level();
+        let required = self.directory.required_level();
+        if !self.peers.check_peer_levels(peer, levels, required, turn) {
+            self.peers.handshakes.entry(peer).or_default().is_outdated = levels.newest < required;
             return;
         }
         self.founding.on_introduction(peer);
@@ -120,7 +120,7 @@ impl Ownership {
         }
         // A fenced node withholds its `Identity` frame, so that the peer never completes the
         // handshake.
-        if self.peers.exchanges_identity_with(peer) && self.fenced_by.is_none() {
+        if self.fenced_by.is_none() {
             if let Some(levels) = self.known_key_levels() {
                 turn.output(Output::SendPeer { peer, frame: Frame::ShardKey(levels).encode() });
             }
@@ -188,8 +188,7 @@ impl Ownership {
         else {
             return;
         };
-        let is_same_cluster = is_identified || !self.peers.exchanges_identity_with(peer);
-        if is_sent && is_accepted && is_same_cluster && !is_excluded && self.fenced_by.is_none() {
+        if is_sent && is_accepted && is_identified && !is_excluded && self.fenced_by.is_none() {
             self.on_handshake_complete(peer, turn);
         }
     }
@@ -203,13 +202,13 @@ impl Ownership {
         self.transfers.on_peer_up(peer);
         self.replicas.on_peer_up(peer);
         let mut frames = Vec::new();
-        if let Some(id) = self.cluster_id().filter(|_| self.peers.exchanges_identity_with(peer)) {
+        if let Some(id) = self.cluster_id() {
             frames.push(Frame::Identity(Some(id)));
         }
         if self.directory.version() > 0 {
             frames.push(self.directory_offer(self.directory.settings().revision()));
         }
-        frames.extend(self.clock_frame(peer, turn.now()));
+        frames.push(Frame::Clocks(self.own_reports(turn.now()).collect()));
         frames.extend(self.replicas.iter().filter_map(|(_, replica)| replica.recorded_filters_frame()));
         frames.extend(self.replicas.served().map(|(shard, term)| Frame::LeaderAnnouncement { shard, term }));
         let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
@@ -227,11 +226,6 @@ impl Peers {
         used: FeatureLevel,
         turn: &mut Turn,
     ) -> bool {
-        // Binaries of feature level 1 do not perform this check.
-        if self.max_level == FeatureLevel::FIRST {
-            return true;
-        }
-
         if theirs.used > self.max_level {
             turn.event(Event::ProgramTooOld { level: theirs.used, newest: self.max_level });
             return false;
@@ -254,12 +248,6 @@ impl Peers {
 
     pub(crate) fn has_outdated_peer(&self) -> bool {
         self.handshakes.values().any(|handshake| handshake.is_outdated)
-    }
-
-    /// Whether both this node and `peer` understand [`Frame::Identity`].
-    pub(crate) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
-        self.max_level >= FeatureLevel::CLUSTER_IDENTITY
-            && self.level_of(peer).is_some_and(|level| level >= FeatureLevel::CLUSTER_IDENTITY)
     }
 }
 

@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 /// Collects the coalesced heartbeats during one tick.
 pub(crate) struct Heartbeats<'a> {
-    /// This node and its connected peers. `None` disables coalescing: in a tick without heartbeats,
-    /// or because the cluster's feature level does not support it.
+    /// This node and its connected peers. `None` in a tick without heartbeats.
     linked: Option<&'a [NodeId]>,
     /// For each follower: the shards to list in its heartbeat, and whether to include the meta
     /// group.

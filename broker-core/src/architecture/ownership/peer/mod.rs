@@ -155,19 +155,13 @@ impl Peers {
         std::mem::take(&mut self.frame_buffer)
     }
 
-    /// Sends `frames` in the formats of the cluster's `level`, and keeps the emptied buffer for reuse. Frames
+    /// Sends `frames` and keeps the emptied buffer for reuse. Frames
     /// for peers that are not up are dropped.
     #[inline]
-    pub(super) fn send(
-        &mut self,
-        mut frames: Frames,
-        level: FeatureLevel,
-        placement: Placement,
-        turn: &mut Turn,
-    ) {
+    pub(super) fn send(&mut self, mut frames: Frames, placement: Placement, turn: &mut Turn) {
         // Most calls have nothing to send.
         if !frames.is_empty() {
-            self.send_each(&mut frames, level, placement, turn);
+            self.send_each(&mut frames, placement, turn);
         }
         if (self.frame_buffer.capacity()..=FRAME_BUFFER_CAPACITY_MAX).contains(&frames.capacity()) {
             self.frame_buffer = frames;
@@ -177,11 +171,10 @@ impl Peers {
     /// Sends the frames for peers, and queues the loopback frames. Frames are large, so those for
     /// peers are encoded by reference instead of being moved out of the buffer.
     #[inline(never)]
-    fn send_each(&mut self, frames: &mut Frames, level: FeatureLevel, placement: Placement, turn: &mut Turn) {
+    fn send_each(&mut self, frames: &mut Frames, placement: Placement, turn: &mut Turn) {
         let mut has_loopback = false;
-        let supports_batches = level >= FeatureLevel::FRAME_BATCHES;
-        let merges_pushes = supports_batches
-            && frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
+        let merges_pushes =
+            frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
         let mut by_peer: BTreeMap<NodeId, Vec<&Frame>> = BTreeMap::new();
         for OutgoingFrame { to, frame } in &*frames {
             probe!(frame.view(placement).map(|frame| Probe::FrameSent {
@@ -189,22 +182,20 @@ impl Peers {
                 is_link_up: *to == self.own || self.is_up(*to),
                 frame
             }));
-            if supports_batches {
-                self.piggyback.pacer.observe(frame, turn.now());
-            }
+            self.piggyback.pacer.observe(frame, turn.now());
             if *to == self.own {
                 has_loopback = true;
             } else if self.is_up(*to) && merges_pushes {
                 by_peer.entry(*to).or_default().push(frame);
             } else if self.is_up(*to) {
-                self.transmit(*to, frame, level, placement, turn);
+                self.transmit(*to, frame, placement, turn);
             }
         }
         for (to, frames) in by_peer {
             let mut rest = &frames[..];
             while let Some(first) = rest.first() {
                 let (count, batch) = PushBatch::merge(rest).unzip();
-                self.transmit(to, batch.as_ref().unwrap_or(first), level, placement, turn);
+                self.transmit(to, batch.as_ref().unwrap_or(first), placement, turn);
                 rest = &rest[count.unwrap_or(1)..];
             }
         }

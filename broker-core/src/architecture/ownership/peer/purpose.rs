@@ -39,9 +39,6 @@ fn of_frame(frame: &Frame) -> Purpose {
         | Frame::FeedStart { .. }
         | Frame::HubFeed { .. }
         | Frame::Evicted { .. }
-        | Frame::SessionQuery { .. }
-        | Frame::SessionResponse { .. }
-        | Frame::UserSessionQuery { .. }
         | Frame::UserSessionResponse { .. }
         | Frame::SessionQueryInTerm { .. }
         | Frame::SessionQueryWithAge { .. }
@@ -55,7 +52,6 @@ fn of_frame(frame: &Frame) -> Purpose {
         | Frame::PushBatch(_)
         | Frame::HubPush { .. }
         | Frame::HubPushRetry { .. }
-        | Frame::Volatile { .. }
         | Frame::VolatileInTerm { .. }
         | Frame::VolatilePush { .. }
         | Frame::VolatilePushFrom { .. }

@@ -7,7 +7,6 @@
 use super::frame::Frame;
 use crate::api::Output;
 use crate::architecture::ownership::Ownership;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::event::Event;
 use crate::gateway::Turn;
@@ -16,10 +15,9 @@ use crate::membership::rollback::Fence;
 
 impl Ownership {
     /// The start of `peer` that must be in its history before `introduction` is accepted. `None` if the
-    /// introduction alone decides, or if either binary keeps no history.
+    /// introduction alone decides.
     pub(super) fn start_to_verify(&self, peer: NodeId, introduction: Introduction) -> Option<Introduction> {
-        let level = self.peers.level_of(peer)?.min(self.max_level);
-        let known = self.log.introduction_of(peer).filter(|_| level >= FeatureLevel::START_HISTORY)?;
+        let known = self.log.introduction_of(peer)?;
         (known != introduction && introduction.follows(&known).is_ok()).then_some(known)
     }
 
@@ -38,7 +36,7 @@ impl Ownership {
     /// The node has forgotten votes and acknowledged entries. With a peer that was down during that start,
     /// it could elect a leader that lacks committed entries, as soon as `by` is down. So it leaves all peers.
     pub(super) fn fence_as_outdated(&mut self, by: NodeId, turn: &mut Turn) {
-        if self.max_level < FeatureLevel::START_HISTORY || self.fenced_by.is_some() {
+        if self.fenced_by.is_some() {
             return;
         }
         self.fenced_by = Some(by);

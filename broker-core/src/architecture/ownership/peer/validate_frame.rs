@@ -2,7 +2,6 @@
 
 use super::frame::{Frame, VolatileTarget};
 use super::link_frame::LinkFrame;
-use crate::architecture::ownership::validate::is_valid_directory;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::membership::{META, Placement};
 use crate::shard::{Attachment, GatewayId, Op, ShardSet, Verdict};
@@ -45,7 +44,6 @@ impl Frame {
             Frame::HubPush { shard, first, items, .. } => is_shard(*shard) && fits_range(*first, items.len()),
             Frame::Feed { shard, session, .. }
             | Frame::FeedStart { shard, session, .. }
-            | Frame::Volatile { shard, session, .. }
             | Frame::VolatileInTerm { shard, session, .. }
             | Frame::FlushFeed { shard, session }
             | Frame::FeedFlushed { shard, session }
@@ -77,8 +75,7 @@ impl Frame {
             Frame::UnloggedPush { shard, from, messages, .. } => {
                 is_shard(*shard) && messages.iter().all(|item| usize::from(item.from) < from.len())
             }
-            Frame::SessionQuery { shard, .. }
-            | Frame::UnloggedAnswer { shard, .. }
+            Frame::UnloggedAnswer { shard, .. }
             | Frame::LeaderCheck { shard, .. }
             | Frame::DeferrableAppend { shard, .. }
             | Frame::Expedite { shard }
@@ -90,13 +87,15 @@ impl Frame {
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegateAnswer { shard, .. }
             | Frame::DelegationDeclined { shard, .. }
-            | Frame::UserSessionQuery { shard, .. }
-            | Frame::SessionResponse { shard, .. }
             | Frame::UserSessionResponse { shard, .. } => is_shard(*shard),
             Frame::CoalescedHeartbeat { shards, .. } => are_shards(*shards),
             Frame::Clocks(reports) => reports.iter().all(|report| is_shard(report.shard)),
             Frame::Disk(status) => status.stalled.keys().copied().all(is_shard),
-            Frame::Directory(directory) => is_valid_directory(directory),
+            Frame::Retired9(retired)
+            | Frame::Retired17(retired)
+            | Frame::Retired18(retired)
+            | Frame::Retired19(retired)
+            | Frame::Retired32(retired) => match *retired {},
             Frame::Link(LinkFrame::Chunk { lane, .. }) => lane.is_valid(placement),
             Frame::EncodedDirectory(_)
             | Frame::Link(_)

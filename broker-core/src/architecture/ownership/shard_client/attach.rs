@@ -14,7 +14,6 @@ use super::ShardClient;
 use super::client::{ClientState, PendingAttach};
 use super::stream::OnAnswer;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Epoch, Incarnation, ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::codec::ReasonCode;
@@ -83,11 +82,7 @@ impl ShardClient {
         let shard = self.placement.session_shard(client_id);
         if let (Some(to), term) = self.stream(shard).requests.leadership() {
             let client_id = client_id.clone();
-            let frame = if self.level < FeatureLevel::OWNED_SESSIONS {
-                Frame::SessionQuery { shard, client_id }
-            } else if self.level < FeatureLevel::SESSION_QUERY_TERMS {
-                Frame::UserSessionQuery { shard, client_id, claim: claim.clone() }
-            } else if let Some(age) = age.filter(|_| self.level >= FeatureLevel::SESSION_QUERY_AGES) {
+            let frame = if let Some(age) = age {
                 let age_ms = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
                 Frame::SessionQueryWithAge {
                     shard,
@@ -134,18 +129,16 @@ impl ShardClient {
     }
 
     /// Handles the answer to a session query: requests the attach for each waiting connection of
-    /// `client_id`. If `user` is given, only that user's connections proceed.
+    /// `user` to `client_id`.
     pub(crate) fn on_session_response(
         &mut self,
         client_id: &ByteString,
-        user: Option<&Owner>,
+        user: &Owner,
         last: Option<Attachment>,
         gateway: &mut Gateway,
     ) {
         let of_client = (client_id.clone(), ConnId(0))..=(client_id.clone(), ConnId(u64::MAX));
-        let theirs = self
-            .arriving
-            .extract_if(of_client, |_, arriving| user.is_none_or(|user| arriving.claim.user == *user));
+        let theirs = self.arriving.extract_if(of_client, |_, arriving| arriving.claim.user == *user);
         for arriving in theirs.map(|(_, arriving)| arriving).collect::<Vec<_>>() {
             self.attach(arriving, last, gateway);
         }
@@ -204,15 +197,8 @@ impl ShardClient {
     fn request_attach(&mut self, sent: Box<Attach>, arriving: PendingAttach, now: Instant) {
         let PendingAttach { receipt, claim, attach } = arriving;
         let shard = self.placement.session_shard(&attach.client_id);
-        let named = self.level >= FeatureLevel::OWNED_SESSIONS;
-        let op = if named { Op::AttachAs { claim: claim.clone(), attach: sent } } else { Op::Attach(sent) };
-        self.request(shard, op, OnAnswer::Attach { receipt, claim, named, attach }, now);
-    }
-
-    /// Records `user` as the owner of a session that was attached before the cluster's feature
-    /// level supported session owners.
-    pub(crate) fn record_owner(&mut self, session: Attachment, user: Owner, now: Instant) {
-        self.request(session.incarnation.shard(), Op::Own { session, user }, OnAnswer::Silent, now);
+        let op = Op::AttachAs { claim: claim.clone(), attach: sent };
+        self.request(shard, op, OnAnswer::Attach { receipt, claim, attach }, now);
     }
 
     pub(super) fn on_attached(
@@ -272,8 +258,7 @@ impl ShardClient {
                 out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
             }
             // Client responses wait for the shard's queued messages only if the shard has a known leader.
-            if self.level >= FeatureLevel::FEED_FLUSH
-                && let Some(to) = self.stream(shard).requests.leader()
+            if let Some(to) = self.stream(shard).requests.leader()
                 && gateway.client_of(session).is_some_and(|mut client| client.await_feed_flush(shard))
             {
                 out.push(OutgoingFrame { to, frame: Frame::FlushFeed { shard, session } });

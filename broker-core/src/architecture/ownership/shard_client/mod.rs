@@ -25,10 +25,8 @@ mod unlogged_publish;
 
 use super::peer::frame::{Frames, VolatileTarget};
 use crate::architecture::admin::Responses;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
-use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::gateway::hub::DeliveryPath;
 use crate::membership::Placement;
@@ -87,8 +85,6 @@ pub(super) struct ShardClient {
     /// Whether this process's boot epoch (its restart counter) has been written to disk. The
     /// gateway sends no requests before that.
     pub(super) is_boot_epoch_durable: bool,
-    /// The cluster's feature level.
-    level: FeatureLevel,
     /// Admission control that refuses publishes when disk space is low.
     pub(super) admission: Admission,
     /// The answers to an administrator's operations that the node has not collected yet.
@@ -96,8 +92,8 @@ pub(super) struct ShardClient {
 }
 
 impl ShardClient {
-    /// Creates the state for `boot_epoch` of `node`, in a cluster at feature level `level`.
-    pub(super) fn new(node: NodeId, boot_epoch: u64, placement: Placement, level: FeatureLevel) -> Self {
+    /// Creates the state for `boot_epoch` of `node`.
+    pub(super) fn new(node: NodeId, boot_epoch: u64, placement: Placement) -> Self {
         let gateway = GatewayId { node, life: boot_epoch, generation: 0 };
         let streams = placement.all().map(|_| RequestStream::new(gateway)).collect();
         ShardClient {
@@ -120,34 +116,9 @@ impl ShardClient {
             yields: Yields::default(),
             exchanges: PendingExchanges::default(),
             is_boot_epoch_durable: false,
-            level,
             admission: Admission::default(),
             admin_responses: Vec::new(),
         }
-    }
-
-    /// Enables the features of the cluster's feature level. Returns whether the level has risen.
-    pub(super) fn set_level(&mut self, level: FeatureLevel, gateway: &mut Gateway) -> bool {
-        let has_risen = level > self.level;
-        if has_risen {
-            let began = std::mem::replace(&mut self.level, level);
-            marker!(FeatureLevelRaised);
-            gateway.event(Event::LevelRisen { level });
-            if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
-                // Record each connected user as the owner of its session. Otherwise the next user
-                // to connect with the same client identifier would become the owner.
-                for (session, user) in gateway.users() {
-                    self.record_owner(session, user, gateway.now());
-                }
-            }
-            if began < FeatureLevel::READ_RULES && level >= FeatureLevel::READ_RULES {
-                gateway.report_all_read_rules();
-            }
-        }
-        if level >= FeatureLevel::OWNED_SESSIONS {
-            gateway.admission.enable_session_ownership();
-        }
-        has_risen
     }
 
     fn stream(&mut self, shard: ShardId) -> &mut RequestStream {
@@ -206,7 +177,7 @@ impl ShardClient {
                 .is_some_and(|client| client.session == session && client.has_retained_will);
         // Log the close time, which dates the will message. Skip that in a takeover (nonzero `grace_ms`),
         // where the new connection's CONNACK waits for the will message anyway.
-        if leaves_will && detach.grace_ms == 0 && self.level >= FeatureLevel::LATE_WILLS {
+        if leaves_will && detach.grace_ms == 0 {
             let op = WillOp::Closed {
                 session,
                 at: gateway.wall(),
@@ -299,12 +270,12 @@ impl ShardClient {
 
 #[cfg(test)]
 mod tests {
-    use super::{Attachment, FeatureLevel, NodeId, Placement, ShardClient, ShardId, TOMBSTONE_TTL, WallTime};
+    use super::{Attachment, NodeId, Placement, ShardClient, ShardId, TOMBSTONE_TTL, WallTime};
     use crate::base::ids::{Epoch, Incarnation};
 
     #[test]
     fn fences_of_idle_publishers_are_freed_without_further_messages() {
-        let mut client = ShardClient::new(NodeId(1), 1, Placement::new(2), FeatureLevel::NEWEST);
+        let mut client = ShardClient::new(NodeId(1), 1, Placement::new(2));
         let publisher = Attachment { incarnation: Incarnation(7), epoch: Epoch(1) };
         let start = WallTime::default();
         assert!(client.admit_qos0(ShardId(0), &"a".into(), publisher, start));

@@ -8,7 +8,6 @@ use super::stream::{OnAnswer, PublishTicket};
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
 use crate::architecture::ownership::unlogged_publish::PendingUnlogged;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, PacketId, ShardId};
 use crate::base::time::Instant;
 use crate::codec::ReasonCode;
@@ -122,10 +121,9 @@ impl ShardClient {
     /// unlogged path only after its earlier publishes are answered.
     fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
         let leadership = self.stream(shard).requests.leadership();
-        let supports_unlogged = self.level >= FeatureLevel::UNLOGGED_PUBLISHES;
         let Some(client) = self.clients.get_mut(&conn) else { return false };
         let path = client.path(shard);
-        let may_skip_log = supports_unlogged && path.may_skip_log(leadership, now);
+        let may_skip_log = path.may_skip_log(leadership, now);
         let (logged, unlogged) = (path.logged, path.unlogged);
         let skips_log = |held: &HeldPublish| {
             let message = &held.publish.message;
@@ -152,7 +150,7 @@ impl ShardClient {
                 None => Op::Publish(publish),
                 Some(unlogged_id) => Op::PublishAgain { publish, passage: unlogged_id },
             };
-            if ack_slot.is_none() && self.level >= FeatureLevel::DEFERRED_QOS0 {
+            if ack_slot.is_none() {
                 self.deferring_qos0.insert(shard);
             }
             let ticket = PublishTicket { conn, session, ack_slot, id, unlogged_id };
@@ -266,11 +264,8 @@ impl ShardClient {
         client.refusals.insert(ack_slot, RefusedPublish { reason, remaining: shards.len() });
         gateway.add_uncommitted(conn);
         marker!(Qos2RefusalChecking);
-        // Feature level 1 has no read-only query for a packet identifier. There, release the
-        // identifier instead: the answer also tells whether the shard had stored it.
-        let asks = self.level >= FeatureLevel::PACKET_ID_QUERIES;
         for shard in shards {
-            let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
+            let op = Op::AskTaken { session, id };
             self.request(shard, op, OnAnswer::Refusal { conn, session, ack_slot }, gateway.now());
         }
     }

@@ -3,7 +3,6 @@
 
 use super::ShardClient;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ShardId, Term};
 use crate::base::time::{Duration, Instant};
 use crate::event::DropReason;
@@ -61,10 +60,7 @@ impl ShardClient {
             return gateway.event(drop_event(None, &message, DropReason::InTransit));
         };
         let wall = gateway.wall();
-        let frame = match self.level >= FeatureLevel::QOS0_FENCING {
-            true => Frame::VolatileInTerm { shard, term: Term(term), session, wall, message },
-            false => Frame::Volatile { shard, session, wall, message },
-        };
+        let frame = Frame::VolatileInTerm { shard, term: Term(term), session, wall, message };
         out.push(OutgoingFrame { to, frame });
     }
 

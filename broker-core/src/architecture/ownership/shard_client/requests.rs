@@ -8,7 +8,6 @@ use super::{ShardClient, admission};
 use crate::admin::AdminError;
 use crate::architecture::admin::Response;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, Position, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
@@ -155,7 +154,7 @@ impl ShardClient {
         match ticket {
             OnAnswer::Silent | OnAnswer::Report | OnAnswer::Detach { receipt: None, .. } => {}
             OnAnswer::Admin { number } => self.admin_responses.push((number, Ok(Response::Shard(verdict)))),
-            OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
+            OnAnswer::Attach { receipt, claim, attach } => match verdict {
                 // The attach's precondition failed: another connection attached first, or this
                 // request was the probe that precedes an attach with a will (see `attach`). Retry
                 // with the session's current attachment as the precondition.
@@ -165,22 +164,13 @@ impl ShardClient {
                 }
                 Verdict::NotOwner { owner } => {
                     gateway.refuse_non_owner(receipt, committed, &owner);
-                    // While the cluster's feature level is being raised, this CONNECT may have
-                    // paused the owner's connection in preparation for a takeover. The takeover has
-                    // failed, so close that connection instead of leaving it paused.
+                    // This CONNECT may have paused another connection in preparation for a takeover. The
+                    // takeover has failed, so close that connection instead of leaving it paused.
                     gateway.abandon_attach(&attach.client_id);
                 }
                 Verdict::Admin(_) => gateway.refuse_during_restore(receipt, committed),
                 Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
-                verdict => {
-                    self.on_attached(receipt, committed, &attach, &verdict, gateway, out);
-                    if let Verdict::Attached { session, .. } = verdict
-                        && !named
-                        && self.level >= FeatureLevel::OWNED_SESSIONS
-                    {
-                        self.record_owner(session, claim.user, gateway.now());
-                    }
-                }
+                verdict => self.on_attached(receipt, committed, &attach, &verdict, gateway, out),
             },
             OnAnswer::Detach { receipt: Some(receipt), .. } => {
                 gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
@@ -223,12 +213,9 @@ impl ShardClient {
                     fenced.into_iter().for_each(|session| self.evict(session, gateway));
                 }
             }
-            OnAnswer::Progress { session, receipt } => match (verdict, receipt) {
-                (Verdict::Fenced, _) => self.evict(session, gateway),
-                (_, Some(receipt)) => {
-                    gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));
-                }
-                (_, None) => {}
+            OnAnswer::Progress { session, receipt } => match verdict {
+                Verdict::Fenced => self.evict(session, gateway),
+                _ => gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success)),
             },
         }
     }
@@ -269,9 +256,7 @@ impl ShardClient {
                 out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
             }
         }
-        if self.yields.is_any_awaited() || self.level >= FeatureLevel::DEFERRED_QOS0 {
-            self.expedite(shard, out);
-        }
+        self.expedite(shard, out);
         let stream = self.stream(shard);
         stream.unanswered_subscriptions =
             stream.requests.tickets().filter(|ticket| ticket.is_hub_request()).count();
@@ -296,31 +281,21 @@ impl ShardClient {
         steps: Vec<(Position, DeliveryStep)>,
         now: Instant,
     ) {
-        let steps = DeliveryStep::at_level(self.level, steps);
-        if receipt.is_none()
-            && self.level >= FeatureLevel::PROGRESS_BATCHES
-            && let Some((op, ticket)) = self.stream(shard).requests.last_never_sent()
+        if let Some(receipt) = receipt {
+            let op = Op::Progress { session, steps };
+            return self.request(shard, op, OnAnswer::Progress { session, receipt }, now);
+        }
+        if let Some((Op::ProgressBatch(batch), OnAnswer::ProgressBatch(sessions))) =
+            self.stream(shard).requests.last_never_sent()
+            && batch.len() < threshold!(ProgressBatchSessions, PROGRESS_BATCH_MAX)
         {
-            if let (Op::Progress { session, steps }, OnAnswer::Progress { receipt: None, .. }) =
-                (&mut *op, &*ticket)
-            {
-                *ticket = OnAnswer::ProgressBatch(vec![*session]);
-                *op = Op::ProgressBatch(vec![(*session, std::mem::take(steps))]);
-            }
-            if let (Op::ProgressBatch(batch), OnAnswer::ProgressBatch(sessions)) = (op, ticket)
-                && batch.len() < threshold!(ProgressBatchSessions, PROGRESS_BATCH_MAX)
-            {
-                batch.push((session, steps));
-                sessions.push(session);
-                return self.yields.on_request(&[session]);
-            }
+            batch.push((session, steps));
+            sessions.push(session);
+            return self.yields.on_request(&[session]);
         }
         // A batch tells the leader that this gateway does not wait for the answer.
-        if receipt.is_none() && self.level >= FeatureLevel::DEFERRED_SYNCS {
-            let op = Op::ProgressBatch(vec![(session, steps)]);
-            return self.request(shard, op, OnAnswer::ProgressBatch(vec![session]), now);
-        }
-        self.request(shard, Op::Progress { session, steps }, OnAnswer::Progress { session, receipt }, now);
+        let op = Op::ProgressBatch(vec![(session, steps)]);
+        self.request(shard, op, OnAnswer::ProgressBatch(vec![session]), now);
     }
 
     /// Queues `op` for `shard`. The answer is added to `admin_responses` under `number`.

@@ -24,8 +24,8 @@ pub(super) enum OnAnswer {
     Report,
     /// An administrator's operation, with the number of its request.
     Admin { number: u64 },
-    /// CONNECT. `named` is set if the request included the client's user.
-    Attach { receipt: Receipt, claim: Claim, named: bool, attach: Box<Attach> },
+    /// CONNECT.
+    Attach { receipt: Receipt, claim: Claim, attach: Box<Attach> },
     /// A disconnect. `receipt` is set if the client waits for it to be committed.
     Detach { session: Attachment, receipt: Option<Receipt> },
     /// PUBLISH.
@@ -39,7 +39,7 @@ pub(super) enum OnAnswer {
     Part { gather: u64, part: GatherPart },
     /// A report of delivery progress in a session's queue. If `receipt` is set, a PUBREL or the
     /// next message to the client waits until the report is committed.
-    Progress { session: Attachment, receipt: Option<Receipt> },
+    Progress { session: Attachment, receipt: Receipt },
     /// The progress of several connections, none of which waits for the answer.
     ProgressBatch(Vec<Attachment>),
     /// A request that advances or closes a retained cursor.

@@ -7,7 +7,6 @@ use super::stream::OnAnswer;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::Frames;
 use crate::auth::Permissions;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, ShardId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
@@ -31,7 +30,7 @@ impl ShardClient {
         // subscribing right now.
         let may_be_member =
             is_joining || self.placement.all().any(|shard| gateway.conns.has_shard_queue(conn, shard));
-        if self.level >= FeatureLevel::READ_RULES && may_be_member {
+        if may_be_member {
             let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
             self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
         }
@@ -103,7 +102,7 @@ impl ShardClient {
         conn: ConnId,
         filters: &[(TopicFilter, SubscriptionOptions)],
     ) -> Option<ShardId> {
-        let client = self.clients.get(&conn).filter(|_| self.level >= FeatureLevel::RESUBSCRIPTIONS)?;
+        let client = self.clients.get(&conn)?;
         let mut shards = filters.iter().map(|(filter, _)| match self.placement.filter_shards(filter) {
             FilterShards::One(shard) if filter.share().is_none() => Some(shard),
             _ => None,

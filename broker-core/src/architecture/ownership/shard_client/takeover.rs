@@ -4,7 +4,6 @@
 use super::ShardClient;
 use super::stream::OnAnswer;
 use crate::architecture::ownership::peer::frame::{Frame, Frames, OutgoingFrame};
-use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::gateway::Gateway;
 use crate::shard::Attachment;
@@ -62,10 +61,6 @@ impl Yields {
     /// Whether a leader waits for the connection `session` to close.
     pub(super) fn is_awaited(&self, session: Attachment) -> bool {
         self.leaders.contains_key(&session)
-    }
-
-    pub(super) fn is_any_awaited(&self) -> bool {
-        !self.leaders.is_empty()
     }
 
     /// Whether any connection that is being taken over may have finished closing since the last
@@ -152,8 +147,7 @@ impl ShardClient {
     /// Asks the leader of `shard` not to defer the sync of the unanswered requests, if there are any.
     pub(super) fn expedite(&self, shard: ShardId, out: &mut Frames) {
         let requests = &self.streams[usize::from(shard.0)].requests;
-        if self.level >= FeatureLevel::DEFERRED_SYNCS
-            && requests.tickets().next().is_some()
+        if requests.tickets().next().is_some()
             && let Some(to) = requests.leader()
         {
             out.push(OutgoingFrame { to, frame: Frame::Expedite { shard } });

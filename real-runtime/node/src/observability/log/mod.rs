@@ -366,8 +366,7 @@ impl EventLog {
                 info!(
                     name: "level_risen", target: "peers",
                     level = level.number(),
-                    "the cluster raised its feature level: all members support it, and older releases can no \
-                     longer join"
+                    "the cluster raised its feature level; releases that lack this level can no longer join"
                 );
             }
             Event::PeerProgramTooOld { peer, level, newest } => {
@@ -375,9 +374,7 @@ impl EventLog {
                     error!(
                         name: "peer_program_too_old", target: "peers",
                         peer = peer.0, suppressed,
-                        "node {peer} runs an outdated release: the cluster uses feature level {level}, but \
-                         that node supports only up to {newest}; upgrade that node, or, if this is a new founder \
-                         among older ones, set `sharding.key_levels = 0` here"
+                        "node {peer} runs an outdated release: {}", newest.describe_refusal(*level)
                     );
                 }
             }
@@ -386,8 +383,7 @@ impl EventLog {
                     error!(
                         name: "program_too_old", target: "peers",
                         suppressed,
-                        "this release is too old to take part in the cluster: the cluster uses feature level \
-                         {level}, but this node supports only up to {newest}; upgrade to the release that the other members run"
+                        "this release is too old to take part in the cluster: {}", newest.describe_refusal(*level)
                     );
                 }
             }

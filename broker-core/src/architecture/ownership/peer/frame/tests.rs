@@ -58,14 +58,13 @@ fn frame_encodings_are_stable() {
         targets: Vec::new(),
     };
     let volatile = Frame::VolatileInTerm { shard, term: Term(2), session, wall, message: message.clone() };
-    let query = Frame::SessionQueryInTerm { term: Term(2), client_id: client_id(), claim: claim.clone() };
+    let query = Frame::SessionQueryInTerm { term: Term(2), client_id: client_id(), claim };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard, gateway, sequence: 7, verdict: answer }),
         ("Introduction", introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
         ("Cluster", Frame::EncodedDirectory(Bytes::from_static(b"directory"))),
         ("OutOfLevel", Frame::UnsupportedLevel(FeatureLevel::OWNED_SESSIONS)),
-        ("AskSessionAs", Frame::UserSessionQuery { shard, client_id: client_id(), claim }),
         ("SessionIsTo", Frame::UserSessionResponse { shard, client_id: client_id(), user, last: None }),
         ("Pass", Frame::UnloggedPublish { shard, gateway, wall, answered: 4, first: 300, publishes }),
         (
@@ -112,15 +111,11 @@ fn frame_encodings_are_stable() {
 }
 
 #[test]
-fn older_binary_decodes_introduction_but_not_newer_frames() {
-    let newer = introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST));
-    assert_eq!(Frame::decode(FeatureLevel::NEWEST, &newer.encode()), Ok(newer.clone()));
-    assert_eq!(
-        Frame::decode(FeatureLevel::FIRST, &newer.encode()),
-        Ok(introduction(FeatureLevels::default()))
-    );
-    assert!(Frame::decode(FeatureLevel::FIRST, &request(attach_as("alice")).encode()).is_err());
-    assert!(Frame::decode(FeatureLevel::FIRST, &request(Op::Tick).encode()).is_ok());
+fn an_introduction_without_levels_is_from_level_1_and_other_frames_have_no_suffix() {
+    for levels in [FeatureLevels::default(), FeatureLevels::of(FeatureLevel::NEWEST, FeatureLevel::FIRST)] {
+        let frame = introduction(levels);
+        assert_eq!(Frame::decode(FeatureLevel::NEWEST, &frame.encode()), Ok(frame));
+    }
     let mut longer = request(Op::Tick).encode().to_vec();
     longer.push(0);
     assert!(Frame::decode(FeatureLevel::NEWEST, &longer).is_err(), "trailing bytes are rejected");
@@ -155,7 +150,7 @@ fn encodings_of_batches_and_segments_are_stable() {
 }
 
 #[test]
-fn frames_of_level_4_are_stable_and_refused_at_level_3() {
+fn frames_of_level_4_are_stable() {
     let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(1) };
     let verdict = Verdict::HubBusy { tail: Position(5_000), retained: 300 };
     let new = [
@@ -165,11 +160,10 @@ fn frames_of_level_4_are_stable_and_refused_at_level_3() {
         ("FeedFlushed", Frame::FeedFlushed { shard: SHARD, session }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::THIRD, &frame.encode()).is_err()));
 }
 
 #[test]
-fn frames_of_retained_cursors_are_stable_and_refused_at_level_4() {
+fn frames_of_retained_cursors_are_stable() {
     let (session, end) = (Attachment { incarnation: Incarnation(7), epoch: Epoch(1) }, Position(300));
     let answer =
         |verdict| Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict };
@@ -179,59 +173,53 @@ fn frames_of_retained_cursors_are_stable_and_refused_at_level_4() {
         ("RetainedBatch", answer(Verdict::RetainedBatch { end, is_last: true })),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
 }
 
 #[test]
-fn frames_of_the_start_history_are_stable_and_refused_at_level_4() {
+fn frames_of_the_start_history_are_stable() {
     let new = [
         ("StartQuery", Frame::StartQuery(Introduction { folder: 77, life: 3, start: 5 })),
         ("StartResponse", Frame::StartResponse { is_in_history: true }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
 }
 
 #[test]
-fn clock_reports_are_stable_and_refused_at_level_4() {
+fn clock_reports_are_stable() {
     let (time, by_wall) = (WallTime::from_millis(5), Some(WallTime::from_millis(300)));
     let frame =
         Frame::Clocks(vec![super::ClockReport { shard: ShardId(2), time, is_synchronized: true, by_wall }]);
-    assert!(Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err());
     let decode = |bytes: &Bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok();
     check_golden_bytes("Frame", decode, Frame::encode, &[("Clocks", frame)]);
 }
 
 #[test]
-fn frames_of_deferred_syncs_are_stable_and_refused_at_level_4() {
+fn frames_of_deferred_syncs_are_stable() {
     let new = [
         ("DeferrableAppend", Frame::DeferrableAppend { shard: SHARD, message: Bytes::from_static(b"a") }),
         ("Expedite", Frame::Expedite { shard: SHARD }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FOURTH, &frame.encode()).is_err()));
 }
 
 #[test]
-fn frames_of_drained_transfers_are_stable_and_refused_at_level_5() {
+fn frames_of_drained_transfers_are_stable() {
     let new = [
         ("Drain", Frame::Drain { shard: SHARD, term: Term(2), sent: 300 }),
         ("Drained", Frame::Drained { shard: SHARD, term: Term(2), sent: 300 }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FIFTH, &frame.encode()).is_err()));
 }
 
 #[test]
-fn recorded_filters_are_stable_and_refused_at_level_5() {
+fn recorded_filters_are_stable() {
     let filters = Some(vec![crate::topic::TopicFilter::parse(&"lab/#".into()).expect("valid")]);
     let new = [("RecordedFilters", Frame::RecordedFilters { shard: SHARD, term: Term(2), filters })];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FIFTH, &frame.encode()).is_err()));
 }
 
 #[test]
-fn frames_of_hung_up_clients_are_stable_and_refused_at_level_5() {
+fn frames_of_hung_up_clients_are_stable() {
     let Op::AttachAs { claim, attach } = attach_as("alice") else { unreachable!("an attach") };
     let client_id = attach.client_id;
     let new = [
@@ -242,5 +230,4 @@ fn frames_of_hung_up_clients_are_stable_and_refused_at_level_5() {
         ),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
-    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::FIFTH, &frame.encode()).is_err()));
 }

@@ -26,7 +26,6 @@ impl Frame {
             | Frame::Feed { shard, .. }
             | Frame::FlushFeed { shard, .. }
             | Frame::HubFeed { shard, .. }
-            | Frame::Volatile { shard, .. }
             | Frame::VolatileInTerm { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Expedite { shard }
@@ -34,8 +33,6 @@ impl Frame {
             | Frame::SessionQueryWithAge { shard, .. }
             | Frame::Recalled { shard, .. }
             | Frame::OpenConnections { shard, .. }
-            | Frame::SessionQuery { shard, .. }
-            | Frame::UserSessionQuery { shard, .. }
             | Frame::UnloggedPublish { shard, .. }
             | Frame::LeaderCheckResponse { shard, .. }
             | Frame::DelegationDeclined { shard, .. }
@@ -60,7 +57,6 @@ impl Frame {
             | Frame::Drain { shard, .. }
             | Frame::Superseded { shard, .. }
             | Frame::RecordedFilters { shard, .. }
-            | Frame::SessionResponse { shard, .. }
             | Frame::UserSessionResponse { shard, .. }
             | Frame::UnloggedAnswer { shard, .. }
             | Frame::UnloggedPush { shard, .. }
@@ -71,9 +67,12 @@ impl Frame {
             Frame::Evicted { session } | Frame::Yield { session } => {
                 Lane::FromLeader(session.incarnation.shard())
             }
-            Frame::Directory(_) | Frame::EncodedDirectory(_) | Frame::Changed { .. } => {
-                Lane::FromLeader(META)
-            }
+            Frame::EncodedDirectory(_) | Frame::Changed { .. } => Lane::FromLeader(META),
+            Frame::Retired9(retired)
+            | Frame::Retired17(retired)
+            | Frame::Retired18(retired)
+            | Frame::Retired19(retired)
+            | Frame::Retired32(retired) => match *retired {},
             Frame::CoalescedHeartbeat { .. }
             | Frame::Renew { .. }
             | Frame::Renewed { .. }

@@ -23,7 +23,6 @@ use super::Peers;
 use super::frame::{BadFrame, Frame};
 use super::link_frame::{Lane, LinkFrame};
 use crate::architecture::ownership::Ownership;
-use crate::base::feature_level::FeatureLevel;
 use crate::base::format::Arena;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
@@ -81,16 +80,8 @@ impl Links {
 
 impl Peers {
     /// Sends a frame to a linked peer.
-    pub(super) fn transmit(
-        &mut self,
-        to: NodeId,
-        frame: &Frame,
-        level: FeatureLevel,
-        placement: Placement,
-        turn: &mut Turn,
-    ) {
-        let has_lanes = level >= FeatureLevel::LINK_LANES;
-        let Some(lane) = frame.lane(placement).filter(|_| has_lanes) else {
+    pub(super) fn transmit(&mut self, to: NodeId, frame: &Frame, placement: Placement, turn: &mut Turn) {
+        let Some(lane) = frame.lane(placement) else {
             return self.piggyback.send(to, frame, turn);
         };
         let (Link { sender, arena, .. }, now) = (self.links.0.entry(to).or_default(), turn.now());

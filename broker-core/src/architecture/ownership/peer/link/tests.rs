@@ -1,4 +1,5 @@
-use super::{Bytes, FeatureLevel, Frame, Instant, Lane, LinkFrame, LinkSender, Reassembly, ShardId};
+use super::{Bytes, Frame, Instant, Lane, LinkFrame, LinkSender, Reassembly, ShardId};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format::tests::check_golden_bytes;
 use crate::base::rng::Rng;
 use crate::membership::Placement;
