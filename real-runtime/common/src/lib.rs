@@ -10,6 +10,7 @@ pub mod address;
 pub mod admin_types;
 pub mod backup_directory;
 pub mod calendar;
+#[path = "chart.rs"]
 pub mod chart;
 pub mod config;
 pub mod duration;
