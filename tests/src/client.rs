@@ -139,7 +139,7 @@ fn is_temporary(reason: ReasonCode) -> bool {
     [ServerUnavailable, ServerBusy, ServerShuttingDown, UseAnotherServer, ServerMoved].contains(&reason)
 }
 
-fn refusal(reason: ReasonCode) -> io::Error {
+pub(crate) fn refusal(reason: ReasonCode) -> io::Error {
     let kind = if is_temporary(reason) { ErrorKind::ResourceBusy } else { ErrorKind::PermissionDenied };
     io::Error::new(kind, format!("the broker refuses the client: {reason}"))
 }

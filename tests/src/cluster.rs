@@ -1,13 +1,12 @@
-//! A cluster of real `quorate serve` processes on this machine.
+//! A [`quorate_process::Cluster`] for tests: it panics on errors, and captures each node's output.
 
-use crate::{Finished, Process, Workdir, free_address, poll_until};
+use crate::{Finished, Process, ProcessOutput, Workdir, free_address, poll_until};
 use broker_core::TopicName;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::membership::Placement;
-use chaos_scenarios::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
-use quorate_process::{cluster_table, node_config, serve};
+use quorate_process::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
+use quorate_process::{Node, Signal, cluster_table, node_config, serve};
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Deref;
 use std::path::Path;
@@ -74,7 +73,7 @@ impl ClusterBuilder {
     /// Writes the configurations of the founders, without starting them.
     pub fn build(self) -> Cluster {
         self.dir.write("secret", "a secret of one test run\n");
-        let mut cluster = Cluster { nodes: BTreeMap::new(), settings: self };
+        let mut cluster = Cluster { processes: self.no_processes(), nodes: BTreeMap::new(), settings: self };
         cluster.configure_founders();
         cluster
     }
@@ -85,17 +84,25 @@ impl ClusterBuilder {
         cluster.start_all();
         cluster
     }
+
+    fn no_processes(&self) -> quorate_process::Cluster {
+        quorate_process::Cluster::new(&self.dir.binary, self.dir.root()).expect("the executable has a path")
+    }
 }
 
 /// Nodes numbered from 1, each with the file `N.toml` and the data directory `N` in a shared [`Workdir`].
 /// Dropping the cluster kills them.
 pub struct Cluster {
-    nodes: BTreeMap<u8, Node>,
+    processes: quorate_process::Cluster,
+    nodes: BTreeMap<u8, Member>,
     settings: ClusterBuilder,
 }
 
-struct Node {
-    process: Option<Process>,
+struct Member {
+    /// The index in [`Cluster::processes`].
+    index: usize,
+    /// The output, while the node is running.
+    output: Option<ProcessOutput>,
     mqtt: SocketAddr,
     peers: SocketAddr,
     http: SocketAddr,
@@ -142,7 +149,7 @@ impl Cluster {
 
     /// The numbers of the running nodes.
     pub fn running(&self) -> impl Iterator<Item = u8> + use<> {
-        Vec::from_iter(self.nodes().filter(|node| self.nodes[node].process.is_some())).into_iter()
+        Vec::from_iter(self.nodes().filter(|node| self.nodes[node].output.is_some())).into_iter()
     }
 
     /// The MQTT addresses of the running nodes.
@@ -170,16 +177,17 @@ impl Cluster {
         self.nodes[&node].https
     }
 
-    /// The process of a running node.
+    /// The output of a running node.
     #[track_caller]
-    pub fn process(&mut self, node: u8) -> &mut Process {
+    pub fn process(&mut self, node: u8) -> &mut ProcessOutput {
         self.slot(node).as_mut().expect("the node is running")
     }
 
     /// Takes the process of a running node. The cluster then counts the node as stopped.
     #[track_caller]
     pub fn take(&mut self, node: u8) -> Process {
-        self.slot(node).take().expect("the node is running")
+        let output = self.slot(node).take().expect("the node is running");
+        Process { child: self.real(node).take_process().expect("the node is running"), output }
     }
 
     /// Runs `quorate members` with the configuration of `node`.
@@ -194,12 +202,15 @@ impl Cluster {
 
     /// Starts a stopped node, and waits until it listens.
     pub fn start_node(&mut self, node: u8) {
-        let mut process = Process::spawn(&mut serve(self.command(""), format!("{node}.toml")));
-        process.address();
+        assert!(self.slot(node).is_none(), "node {node} is already running");
+        self.real(node).command = serve(self.command(""), format!("{node}.toml"));
+        let child = self.real(node).start_piped().expect("the node starts");
+        let mut output = ProcessOutput::capture(format!("node {node}"), child);
+        output.address();
         if !self.settings.is_standalone {
-            process.await_output("listening peers ");
+            output.await_output("listening peers ");
         }
-        assert!(self.slot(node).replace(process).is_none(), "node {node} was already running");
+        *self.slot(node) = Some(output);
     }
 
     /// Waits until a started member knows a leader for every shard.
@@ -218,7 +229,7 @@ impl Cluster {
 
     /// Starts all stopped nodes, and waits until they are ready.
     pub fn start_all(&mut self) {
-        self.start_nodes(&Vec::from_iter(self.nodes().filter(|node| self.nodes[node].process.is_none())));
+        self.start_nodes(&Vec::from_iter(self.nodes().filter(|node| self.nodes[node].output.is_none())));
     }
 
     /// Starts a joining node, with the running nodes as its contacts and with further `[cluster]` options.
@@ -241,7 +252,7 @@ impl Cluster {
     /// Kills a node with SIGKILL, and deletes its data.
     pub fn wipe(&mut self, node: u8) {
         self.kill(node);
-        fs::remove_dir_all(self.path(&node.to_string())).expect("the node has a data directory");
+        self.real(node).wipe().expect("the data can be deleted");
     }
 
     /// Stops a node gracefully.
@@ -251,7 +262,7 @@ impl Cluster {
 
     /// Stops all running nodes gracefully, at the same time.
     pub fn stop_all(&mut self) {
-        self.running().for_each(|node| self.process(node).terminate());
+        self.running().for_each(|node| self.real(node).signal(Signal::TERM).expect("the node is running"));
         self.running().for_each(|node| _ = self.take(node).finish().assert_success());
     }
 
@@ -262,8 +273,8 @@ impl Cluster {
         let shard = placement.topic_shard(&TopicName::parse(topic.into()).expect("the topic is valid"));
         let running = Vec::from_iter(self.running());
         let latest = || {
-            let processes = self.nodes.values_mut().filter_map(|node| node.process.as_mut());
-            let known = processes.flat_map(|process| process.lines().filter_map(leader_known));
+            let outputs = self.nodes.values_mut().filter_map(|node| node.output.as_mut());
+            let known = outputs.flat_map(|output| output.lines().filter_map(leader_known));
             known.filter(|known| known.shard == shard.0).max_by_key(|known| known.term)
         };
         let found = poll_until(latest, |known| known.is_some_and(|known| running.contains(&known.leader)));
@@ -272,6 +283,7 @@ impl Cluster {
 
     /// Kills all nodes, and configures the founders with new addresses. Their data stays.
     pub fn configure_founders(&mut self) {
+        self.processes = self.settings.no_processes();
         self.nodes.clear();
         let founders = Vec::from_iter(1..=self.settings.founders);
         founders.iter().for_each(|node| self.configure(*node, &founders, ""));
@@ -279,8 +291,8 @@ impl Cluster {
 
     /// Writes the configuration of a node, with these `members` and further `[cluster]` options.
     pub fn configure(&mut self, node: u8, members: &[u8], options: &str) {
-        members.iter().chain([&node]).for_each(|member| self.allocate_addresses(*member));
-        let Node { mqtt, peers, http, https, .. } = self.nodes[&node];
+        members.iter().chain([&node]).for_each(|member| self.add_member(*member));
+        let Member { mqtt, peers, http, https, .. } = self.nodes[&node];
         let ClusterBuilder { name, shards, cluster_options, config, .. } = &self.settings;
         let mut text = node_config(Some(mqtt), &node.to_string(), config);
         text = text.replace("{node}", &node.to_string());
@@ -302,17 +314,24 @@ impl Cluster {
         self.write(&format!("{node}.toml"), text);
     }
 
-    fn allocate_addresses(&mut self, node: u8) {
+    /// Allocates the addresses of a node, unless it has some.
+    fn add_member(&mut self, node: u8) {
+        let (config, data_dir) = (self.path(&format!("{node}.toml")), self.path(&node.to_string()));
         let network = self.settings.network;
         let address = |port| network.map_or_else(free_address, |net| (host_of(net, node), port).into());
         self.nodes.entry(node).or_insert_with(|| {
             let [mqtt, peers, http, https] = [CLIENTS_PORT, MEMBERS_PORT, 9883, 9884].map(address);
-            Node { process: None, mqtt, peers, http, https }
+            self.processes.add_configured(config, data_dir).name = format!("node {node}");
+            Member { index: self.processes.len() - 1, output: None, mqtt, peers, http, https }
         });
     }
 
-    fn slot(&mut self, node: u8) -> &mut Option<Process> {
-        &mut self.nodes.get_mut(&node).expect("the node is configured").process
+    fn real(&mut self, node: u8) -> &mut Node {
+        &mut self.processes[self.nodes[&node].index]
+    }
+
+    fn slot(&mut self, node: u8) -> &mut Option<ProcessOutput> {
+        &mut self.nodes.get_mut(&node).expect("the node is configured").output
     }
 }
 

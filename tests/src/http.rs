@@ -1,13 +1,18 @@
-//! A minimal HTTP client and a mock HTTP server.
+//! Blocking requests with the admin API's client, and a mock HTTP server.
 
-use crate::dial;
+use crate::{TIMEOUT, block_on};
+use http::header::HOST;
+use http::request::Builder;
+use http::{HeaderMap, Request};
+use quorate_admin::admin_api::client;
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
+use tokio::time::timeout;
 
-/// A request or a response.
+/// A request to a mock server, or the response to a malformed request.
 #[derive(Debug)]
 pub struct Message {
     /// The first line and the headers. Each line ends with `\n`.
@@ -47,21 +52,54 @@ impl Message {
     }
 }
 
-/// Sends a request, and returns the response. Each of the `headers` ends with CRLF.
-pub fn request(to: SocketAddr, method: &str, path: &str, headers: &str, body: &str) -> Message {
-    let (mut stream, length) = (dial(to), body.len());
-    let text =
-        format!("{method} {path} HTTP/1.1\r\nHost: {to}\r\nContent-Length: {length}\r\n{headers}\r\n{body}");
-    stream.write_all(text.as_bytes()).expect("the server reads the request");
-    Message::read(stream).unwrap_or_else(|error| panic!("{method} {path}: {error}"))
+/// A complete response.
+#[derive(Debug)]
+pub struct Response {
+    /// The headers, whose names are in lower case.
+    pub headers: HeaderMap,
+    response: client::Response,
 }
 
-/// Sends a GET request on `stream`, and returns the body of the response.
-pub fn get(mut stream: impl Read + Write, path: &str) -> String {
-    let text = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
-    stream.write_all(text.as_bytes()).expect("the server reads the request");
-    let response = io::read_to_string(stream).expect("the server responds");
-    response.split_once("\r\n\r\n").expect("the response has a body").1.to_owned()
+impl Response {
+    /// The status code.
+    pub fn status(&self) -> u16 {
+        self.response.status.as_u16()
+    }
+
+    /// The body.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.response.body).into_owned()
+    }
+
+    /// The parsed body. Null if it is not JSON.
+    pub fn json(&self) -> serde_json::Value {
+        serde_json::from_slice(&self.response.body).unwrap_or_default()
+    }
+}
+
+/// Sends a request, and returns the response. `headers` has one header on each line.
+pub fn request(to: SocketAddr, method: &str, path: &str, headers: &str, body: &str) -> Response {
+    let request = Request::builder().method(method).uri(path);
+    let headers = headers.lines().map(|line| line.split_once(": ").expect("a header has a value"));
+    send(to, headers.fold(request, |request, (name, value)| request.header(name, value)), body)
+}
+
+/// The body of the response to a GET request.
+pub fn get(to: SocketAddr, path: &str) -> String {
+    send(to, Request::get(path), "").text()
+}
+
+/// Adds `Host` and the `body` to `request`, sends it, and returns the response.
+pub fn send(to: SocketAddr, request: Builder, body: &str) -> Response {
+    let request = request.header(HOST, to.to_string()).body(body.to_owned().into());
+    let request = request.expect("the request is valid");
+    let name = format!("{} {}", request.method(), request.uri());
+    let (headers, response) = block_on(async {
+        let stream = tokio::net::TcpStream::connect(to).await.expect("the address accepts connections");
+        let result = timeout(TIMEOUT, client::send_once(stream, request)).await;
+        result.expect(&name).unwrap_or_else(|error| panic!("{name}: {error}"))
+    });
+    Response { headers, response }
 }
 
 /// The value of the metric `name`, including its labels, in the body of `/metrics`.

@@ -2,7 +2,7 @@
 //!
 //! A test whose program is missing is skipped with a message. In CI it fails instead.
 
-use chaos_scenarios::run::engines::loopback;
+use quorate_process::loopback;
 use std::env;
 use std::path::{Path, PathBuf};
 

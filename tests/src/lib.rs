@@ -23,7 +23,6 @@ pub mod mutate;
 pub mod numbered;
 pub mod oracle;
 pub mod packets;
-mod ports;
 mod process;
 pub mod small_disk;
 pub mod sources;
@@ -40,10 +39,28 @@ pub use client::{
     is_unavailable, qos1, return_code, v3, v5,
 };
 pub use cluster::{Cluster, ClusterBuilder};
-pub use ports::{free_address, free_hosts, free_port_range};
-pub use process::{Finished, Process, run, run_with_input, send_signal, succeed};
-pub use wait::{TIMEOUT, eventually, poll_until, poll_within};
+pub use process::{Finished, Process, ProcessOutput, run, run_with_input, send_signal, succeed};
+pub use wait::{TIMEOUT, block_on, eventually, poll_until, poll_within};
 pub use workdir::{SERVE, Workdir, await_ready};
+
+use quorate_process::loopback;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
+
+/// See [`loopback::free_address`].
+pub fn free_address() -> SocketAddr {
+    loopback::free_address().expect("a port is free")
+}
+
+/// See [`loopback::free_port_range`].
+pub fn free_port_range() -> Range<u16> {
+    loopback::free_port_range().expect("a range of ports is free")
+}
+
+/// See [`loopback::free_hosts`]. Needs [`installed::has_loopback_network`].
+pub fn free_hosts<const COUNT: usize>() -> [Ipv4Addr; COUNT] {
+    loopback::free_hosts().expect("a loopback network is free")
+}
 
 /// The number in the environment variable `name`, or `default` if the variable is not set.
 pub fn number_from_env(name: &str, default: u64) -> u64 {

@@ -1,14 +1,17 @@
 //! A publisher and a subscriber of numbered messages, whose losses the outcome ledger decides. Both clients
 //! have persistent sessions, and resume them as MQTT specifies. \[MQTT-4.4\]
 
-use crate::{Client, ConnectExt as _};
+use crate::client::refusal;
+use crate::{Client, ConnectExt as _, TIMEOUT, block_on};
 use broker_core::codec::packet::{Connect, Publish};
-use broker_core::codec::{Packet, QoS, Version};
+use broker_core::codec::{QoS, Version};
 use quorate_ledger::{Arrival, Sequence};
-use quorate_node::mqtt_client::{self, Subscriber, acknowledgement};
+use quorate_loadgen::{ClientEvent, ClientTiming, ConnectionError, WorkloadClient};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The maximum number of messages that a publisher has in flight.
 const WINDOW: u16 = 16;
@@ -26,61 +29,65 @@ pub struct Publisher {
     version: Version,
     topic: &'static str,
     qos: QoS,
-    has_session: bool,
+    sent: u64,
     has_ended: bool,
-    session: mqtt_client::Publisher,
     acknowledged: BTreeSet<u64>,
 }
 
 impl Publisher {
     /// A publisher that has sent nothing yet. Its client identifier is the topic, and `qos` is 1 or 2.
     pub fn new(version: Version, topic: &'static str, qos: QoS) -> Self {
-        Publisher {
-            version,
-            topic,
-            qos,
-            has_session: false,
-            has_ended: false,
-            session: mqtt_client::Publisher::with_identifiers(IDENTIFIERS),
-            acknowledged: BTreeSet::new(),
-        }
+        Publisher { version, topic, qos, sent: 0, has_ended: false, acknowledged: BTreeSet::new() }
     }
 
-    /// Resumes the session at `address`, and publishes until `continues` returns false. Then publishes the
-    /// last message, and waits for all acknowledgements. Calls `acknowledged` for each message.
+    /// Connects to `address`, and publishes until `continues` returns false. Then publishes the last message,
+    /// and waits for all acknowledgements. Calls `acknowledged` for each message.
     ///
     /// # Errors
-    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the
-    /// protocol. After a lost connection, the client can run again.
+    /// If the connection ends, or the broker violates the protocol.
     pub fn run(
         &mut self,
         address: SocketAddr,
+        continues: impl FnMut() -> bool,
+        acknowledged: impl FnMut(),
+    ) -> io::Result<()> {
+        block_on(self.resume(self.session().at(address), Duration::ZERO, continues, acknowledged))
+    }
+
+    pub(crate) fn session(&self) -> Session {
+        Session::new(self.version, self.topic, false)
+    }
+
+    /// Like [`Publisher::run`], with an `interval` between the messages. It can be repeated after a failure.
+    pub(crate) async fn resume(
+        &mut self,
+        session: &mut Session,
+        interval: Duration,
         mut continues: impl FnMut() -> bool,
         mut acknowledged: impl FnMut(),
     ) -> io::Result<()> {
-        let mut client = resume(address, self.version, self.topic, self.has_session)?;
-        self.has_session = true;
-        let mut packets = Vec::from_iter(self.session.resend(true));
-        loop {
-            while self.session.has_room(WINDOW) && !self.has_ended {
-                self.has_ended = !continues();
-                let payload = if self.has_ended { END.to_owned() } else { self.sent().to_string() };
-                packets.push(
-                    self.session.publish(Publish { qos: self.qos, ..Publish::new(self.topic, payload) }),
-                );
-            }
-            client.try_send(&std::mem::take(&mut packets))?;
-            if self.session.is_idle() {
-                return Ok(());
-            }
-            match self.session.acknowledge(&client.try_receive()?)? {
-                (_, Some(release)) => packets.push(release),
-                (number, None) => {
-                    self.acknowledged.extend((number < self.sent()).then_some(number));
+        let mut due = Instant::now();
+        while !(self.has_ended && session.client.is_idle()) {
+            let timer = (!self.has_ended && session.client.has_room(WINDOW)).then_some(due);
+            match session.next_event(timer).await? {
+                ClientEvent::Timer => {
+                    self.has_ended = !continues();
+                    let payload = if self.has_ended { END.to_owned() } else { self.sent.to_string() };
+                    session.client.publish(Publish { qos: self.qos, ..Publish::new(self.topic, payload) });
+                    self.sent += u64::from(!self.has_ended);
+                    due = Instant::now() + interval;
+                }
+                ClientEvent::Acknowledged { number, is_complete: true } => {
+                    self.acknowledged.extend((number < self.sent).then_some(number));
                     acknowledged();
                 }
+                ClientEvent::Message(message) => {
+                    return Err(io::Error::other(format!("a publisher has received {message:?}")));
+                }
+                _ => {}
             }
         }
+        session.client.disconnect().await
     }
 
     /// The topic of the messages.
@@ -100,7 +107,7 @@ impl Publisher {
 
     /// The number of messages sent, acknowledged or not.
     pub fn sent(&self) -> u64 {
-        self.session.published() - u64::from(self.has_ended)
+        self.sent
     }
 
     /// Asserts that all messages are acknowledged, and that `subscriber` has no [`violations`].
@@ -126,7 +133,6 @@ impl Publisher {
 pub struct NumberedSubscriber {
     version: Version,
     client_id: &'static str,
-    session: Subscriber,
     received: BTreeMap<String, Vec<u64>>,
     ended: BTreeSet<String>,
 }
@@ -141,41 +147,42 @@ impl NumberedSubscriber {
     ) -> Self {
         let connect = Connect::new(version, client_id).durable();
         Client::when_available(address, &connect).accepted().subscribe_at(QoS::ExactlyOnce, filters);
-        NumberedSubscriber {
-            version,
-            client_id,
-            session: Subscriber::default(),
-            received: BTreeMap::new(),
-            ended: BTreeSet::new(),
-        }
+        NumberedSubscriber { version, client_id, received: BTreeMap::new(), ended: BTreeSet::new() }
     }
 
     /// Resumes the session at `address`, and receives until `publishers` publishers have sent their last
-    /// message. Calls `received` for each PUBLISH.
+    /// message. Calls `received` for each message.
     ///
     /// # Errors
-    /// If the connection ends ([`is_connection_lost`](crate::is_connection_lost)) or the broker violates the
-    /// protocol. After a lost connection, the client can run again.
-    pub fn run(
+    /// If the connection ends, or the broker violates the protocol.
+    pub fn run(&mut self, address: SocketAddr, publishers: usize, received: impl FnMut()) -> io::Result<()> {
+        block_on(self.resume(self.session().at(address), publishers, TIMEOUT, received))
+    }
+
+    pub(crate) fn session(&self) -> Session {
+        Session::new(self.version, self.client_id, true)
+    }
+
+    /// Like [`NumberedSubscriber::run`], with the longest wait for a message. It can be repeated after a
+    /// failure.
+    pub(crate) async fn resume(
         &mut self,
-        address: SocketAddr,
+        session: &mut Session,
         publishers: usize,
+        silence_max: Duration,
         mut received: impl FnMut(),
     ) -> io::Result<()> {
-        let mut client = resume(address, self.version, self.client_id, true)?;
-        while self.ended.len() < publishers {
-            let packet = client.try_receive()?;
-            match packet {
-                Packet::Publish(_) => received(),
-                Packet::PubRel(_) => {}
-                _ => return Err(io::Error::other(format!("{} did not expect {packet:?}", self.client_id))),
+        while self.ended.len() < publishers || !session.client.is_connected() {
+            match session.next_event(Some(Instant::now() + silence_max)).await? {
+                ClientEvent::Message(message) => {
+                    received();
+                    self.record(&message)?;
+                }
+                ClientEvent::Timer => return Err(io::Error::other("no message has arrived in time")),
+                _ => {}
             }
-            if let Some(publish) = self.session.receive(&packet) {
-                self.record(publish)?;
-            }
-            client.try_send(acknowledgement(&packet).as_slice())?;
         }
-        Ok(())
+        session.client.disconnect().await
     }
 
     /// The numbers that were received on `topic`, in order.
@@ -196,13 +203,45 @@ impl NumberedSubscriber {
     }
 }
 
-/// Connects to a persistent session. Fails if the session `must_exist`, and the broker has lost it.
-fn resume(address: SocketAddr, version: Version, client_id: &str, must_exist: bool) -> io::Result<Client> {
-    let client = Client::try_connect(address, Connect::new(version, client_id).durable())?;
-    if must_exist && !client.answer.session_present {
-        return Err(io::Error::other(format!("the session of {client_id} is gone")));
+/// A persistent session, which the broker must not lose.
+#[derive(Debug)]
+pub(crate) struct Session {
+    client: WorkloadClient,
+    exists: bool,
+}
+
+impl Session {
+    fn new(version: Version, client_id: &str, exists: bool) -> Self {
+        let timing =
+            ClientTiming { ack_timeout: Some(TIMEOUT), ..ClientTiming::new(TIMEOUT, Duration::ZERO) };
+        let client = WorkloadClient::new(Connect::new(version, client_id).durable(), Vec::new(), 0, timing);
+        Session { client: client.with_identifiers(IDENTIFIERS), exists }
     }
-    Ok(client)
+
+    /// Selects the node of the next connection.
+    pub(crate) fn at(&mut self, address: SocketAddr) -> &mut Self {
+        self.client.endpoints = vec![address.into()];
+        self
+    }
+
+    /// Fails at the end of a connection, so that the test chooses the next node.
+    async fn next_event(&mut self, timer: Option<Instant>) -> io::Result<ClientEvent> {
+        let event = self.client.next_event(timer).await;
+        match event {
+            ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => Err(match error {
+                ConnectionError::Io(error) => error,
+                ConnectionError::Refused(reason) => refusal(reason),
+                ConnectionError::UnexpectedPacket(_) => io::Error::other(error.to_string()),
+            }),
+            ClientEvent::Connected { session_present: false } if self.exists => {
+                Err(io::Error::other(format!("the session of {} is gone", self.client.connect.client_id)))
+            }
+            event => {
+                self.exists |= self.client.is_connected();
+                Ok(event)
+            }
+        }
+    }
 }
 
 /// Describes the violations in `received`: an acknowledged number is missing, a number was never sent, first

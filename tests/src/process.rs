@@ -5,6 +5,7 @@ use quorate_process::{Output, StatusLine, Stream, WaitError};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 use std::{fmt, thread};
@@ -36,14 +37,20 @@ pub fn send_signal(pid: u32, signal: Signal) {
     kill_process(id, signal).unwrap_or_else(|error| panic!("cannot send {signal:?} to {pid}: {error}"));
 }
 
-/// A running child process. Dropping it kills it, and prints its output if the test has failed.
-///
-/// The `expect` methods and [`Process::address`] read forwards: they skip the lines of a stream up to its
-/// previous match.
+/// A running child process. Dropping it kills it.
 pub struct Process {
-    /// The command line, for messages.
+    pub(crate) child: quorate_process::Process,
+    pub(crate) output: ProcessOutput,
+}
+
+/// The output of a child process. Dropping it prints the output if the test has failed.
+///
+/// The `expect` methods and [`ProcessOutput::address`] read forwards: they skip the lines of a stream up to
+/// its previous match.
+pub struct ProcessOutput {
+    /// The name of the process, for messages.
     name: String,
-    child: quorate_process::Process,
+    pid: u32,
     timeout: Duration,
     output: Output,
 }
@@ -59,8 +66,7 @@ impl Process {
         let name = format!("{command:?}").replace('"', "");
         let mut child = quorate_process::Process::spawn(command)
             .unwrap_or_else(|error| panic!("cannot start `{name}`: {error}"));
-        let output = Output::capture(&mut child);
-        Process { name, child, timeout: TIMEOUT, output }
+        Process { output: ProcessOutput::capture(name, &mut child), child }
     }
 
     /// Replaces [`TIMEOUT`] for each later wait.
@@ -69,9 +75,73 @@ impl Process {
         self
     }
 
+    /// Sends SIGTERM.
+    pub fn terminate(&self) {
+        self.signal(Signal::TERM);
+    }
+
+    /// Sends SIGHUP.
+    pub fn hang_up(&self) {
+        self.signal(Signal::HUP);
+    }
+
+    /// Sends SIGKILL, and waits until the process has exited.
+    pub fn kill(mut self) {
+        self.child.kill().unwrap_or_else(|error| panic!("cannot kill `{}`: {error}", self.name));
+    }
+
+    /// Sends SIGTERM, and asserts that the process exits with status 0. A node waits up to 5 s for
+    /// open connections, so drop its clients first.
+    #[track_caller]
+    pub fn stop(self) -> Finished {
+        self.terminate();
+        self.finish().assert_success()
+    }
+
+    /// Waits until the process exits.
+    #[track_caller]
+    pub fn finish(mut self) -> Finished {
+        let ProcessOutput { name, timeout, output, .. } = &mut self.output;
+        assert!(output.wait_until_closed(*timeout).is_ok(), "`{name}` did not exit within {timeout:?}");
+        let try_wait = || self.child.try_wait().expect("the process is our child");
+        let status = poll_within(*timeout, try_wait, Option::is_some).expect("the process has exited");
+        let output = output.lines();
+        let [stdout, stderr] = [Stream::Stdout, Stream::Stderr].map(|wanted| {
+            let lines = output.iter().filter(|(stream, _)| *stream == wanted);
+            lines.flat_map(|(_, line)| [line, "\n"]).collect()
+        });
+        Finished { status, stdout, stderr, lines: output.iter().map(|(_, line)| line.clone()).collect() }
+    }
+
+    fn signal(&self, signal: Signal) {
+        let sent = self.child.signal(signal);
+        sent.unwrap_or_else(|error| panic!("cannot send {signal:?} to `{}`: {error}", self.name));
+    }
+}
+
+impl Deref for Process {
+    type Target = ProcessOutput;
+
+    fn deref(&self) -> &ProcessOutput {
+        &self.output
+    }
+}
+
+impl DerefMut for Process {
+    fn deref_mut(&mut self) -> &mut ProcessOutput {
+        &mut self.output
+    }
+}
+
+impl ProcessOutput {
+    /// Starts to read the piped streams of `child`.
+    pub(crate) fn capture(name: String, child: &mut quorate_process::Process) -> Self {
+        ProcessOutput { name, pid: child.pid(), timeout: TIMEOUT, output: Output::capture(child) }
+    }
+
     /// The process id.
     pub fn pid(&self) -> u32 {
-        self.child.pid()
+        self.pid
     }
 
     /// Waits for a further line of either stream for which `parse` returns a value.
@@ -135,61 +205,15 @@ impl Process {
         self.lines().filter(|line| line.contains(text)).count()
     }
 
-    /// Sends SIGTERM.
-    pub fn terminate(&self) {
-        self.signal(Signal::TERM);
-    }
-
-    /// Sends SIGHUP.
-    pub fn hang_up(&self) {
-        self.signal(Signal::HUP);
-    }
-
-    /// Sends SIGKILL, and waits until the process has exited.
-    pub fn kill(mut self) {
-        self.child.kill().unwrap_or_else(|error| panic!("cannot kill `{}`: {error}", self.name));
-    }
-
-    /// Sends SIGTERM, and asserts that the process exits with status 0. A node waits up to 5 s for
-    /// open connections, so drop its clients first.
-    #[track_caller]
-    pub fn stop(self) -> Finished {
-        self.terminate();
-        self.finish().assert_success()
-    }
-
-    /// Waits until the process exits.
-    #[track_caller]
-    pub fn finish(mut self) -> Finished {
-        let closed = self.output.wait_until_closed(self.timeout);
-        assert!(closed.is_ok(), "`{}` did not exit within {:?}", self.name, self.timeout);
-        let try_wait = || self.child.try_wait().expect("the process is our child");
-        let status = poll_within(self.timeout, try_wait, Option::is_some).expect("the process has exited");
-        let output = self.output.lines();
-        let [stdout, stderr] = [Stream::Stdout, Stream::Stderr].map(|wanted| {
-            let lines = output.iter().filter(|(stream, _)| *stream == wanted);
-            lines.flat_map(|(_, line)| [line, "\n"]).collect()
-        });
-        Finished { status, stdout, stderr, lines: output.iter().map(|(_, line)| line.clone()).collect() }
-    }
-
     /// Waits for a matching line after the cursor of its stream, and moves that cursor.
     #[track_caller]
     fn advance(&mut self, description: &str, matches: &dyn Fn(Stream, &str) -> bool) -> &str {
         assert_printed(&self.name, description, self.output.next_match(self.timeout, matches))
     }
-
-    fn signal(&self, signal: Signal) {
-        let sent = self.child.signal(signal);
-        sent.unwrap_or_else(|error| panic!("cannot send {signal:?} to `{}`: {error}", self.name));
-    }
 }
 
-impl Drop for Process {
+impl Drop for ProcessOutput {
     fn drop(&mut self) {
-        if let Err(error) = self.child.kill() {
-            eprintln!("`{}` may still be running: {error}", self.name);
-        }
         if thread::panicking() {
             eprintln!("--- the output of `{}`", self.name);
             self.lines().for_each(|line| eprintln!("  {line}"));

@@ -1,4 +1,4 @@
-//! Polls for conditions that no event announces.
+//! Waits for futures, and polls for conditions that no event announces.
 
 use std::fmt::Debug;
 use std::thread;
@@ -6,6 +6,11 @@ use std::time::{Duration, Instant};
 
 /// The timeout for one step of a test. It is long enough for a slow host.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs `future` on this thread, in a runtime of its own.
+pub fn block_on<T>(future: impl Future<Output = T>) -> T {
+    quorate_loadgen::local_runtime().expect("the runtime starts").block_on(future)
+}
 
 /// Waits until `condition` holds.
 #[track_caller]

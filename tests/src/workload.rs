@@ -2,7 +2,7 @@
 //! nodes of a cluster.
 
 use crate::numbered::{NumberedSubscriber, Publisher};
-use crate::{Cluster, is_connection_lost, is_unavailable};
+use crate::{Cluster, TIMEOUT, block_on, is_connection_lost, is_unavailable};
 use broker_core::codec::{QoS, Version};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,6 +16,9 @@ use std::time::{Duration, Instant};
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+
+/// The number of connection attempts without progress, after which a client gives up.
+const ATTEMPTS_MAX: u32 = 4_000;
 
 /// A publisher: the node that it first connects to, its protocol version, topic and QoS.
 pub type PublisherSpec = (u8, Version, &'static str, QoS);
@@ -60,6 +63,8 @@ struct State {
 struct ClientState {
     node: u8,
     progress_count: u64,
+    /// The connection attempts since the last progress.
+    attempts: u32,
     last_progress: Option<Instant>,
     longest_pause: Duration,
 }
@@ -77,6 +82,18 @@ impl Workload {
         publishers: &[PublisherSpec],
         subscribers: &[SubscriberSpec],
     ) -> Self {
+        Workload::start_paced(nodes, publishers, subscribers, Duration::ZERO, TIMEOUT)
+    }
+
+    /// Like [`Workload::start_at`], with the `interval` between the messages of a publisher, and with the
+    /// longest time for which a subscriber waits for a message.
+    pub fn start_paced(
+        nodes: BTreeMap<u8, SocketAddr>,
+        publishers: &[PublisherSpec],
+        subscribers: &[SubscriberSpec],
+        interval: Duration,
+        silence_max: Duration,
+    ) -> Self {
         let subscribe_at = *nodes.get(&2).unwrap_or_else(|| &nodes[&1]);
         let first_nodes = publishers.iter().map(|spec| spec.0).chain(subscribers.iter().map(|spec| spec.0));
         let state = Mutex::new(State {
@@ -90,7 +107,10 @@ impl Workload {
             let mut subscriber = NumberedSubscriber::subscribe(subscribe_at, version, name, &[filter]);
             let shared = shared.clone();
             let thread = thread::spawn(move || {
-                shared.fail_over(client, |at| subscriber.run(at, sources.len(), || shared.record(client)));
+                let (mut session, record) = (subscriber.session(), || shared.record(client));
+                shared.fail_over(client, |at| {
+                    block_on(subscriber.resume(session.at(at), sources.len(), silence_max, record))
+                });
                 subscriber
             });
             (thread, sources)
@@ -99,7 +119,10 @@ impl Workload {
             let (mut publisher, shared) = (Publisher::new(version, topic, qos), shared.clone());
             thread::spawn(move || {
                 let continues = || !shared.state().is_finishing;
-                shared.fail_over(client, |at| publisher.run(at, continues, || shared.record(client)));
+                let (mut session, record) = (publisher.session(), || shared.record(client));
+                shared.fail_over(client, |at| {
+                    block_on(publisher.resume(session.at(at), interval, continues, record))
+                });
                 publisher
             })
         };
@@ -110,7 +133,12 @@ impl Workload {
 
     /// Lets clients connect to a node.
     pub fn add_node(&self, cluster: &Cluster, node: u8) {
-        self.shared.state().nodes.insert(node, cluster.address(node));
+        self.add_node_at(node, cluster.address(node));
+    }
+
+    /// Lets clients connect to a node at `address`.
+    pub fn add_node_at(&self, node: u8, address: SocketAddr) {
+        self.shared.state().nodes.insert(node, address);
         self.shared.changed.notify_all();
     }
 
@@ -179,6 +207,13 @@ impl Workload {
         let longest_pauses = self.shared.state().clients.iter().map(|client| client.longest_pause).collect();
         Outcome { publishers, subscribers, longest_pauses }
     }
+
+    /// Like [`Workload::finish`], for publishers whose `subscribers` use other nodes.
+    pub fn finish_with(self, subscribers: Workload) -> Outcome {
+        let (source, sink) = (self.finish(), subscribers.finish());
+        let longest_pauses = [source.longest_pauses, sink.longest_pauses].concat();
+        Outcome { publishers: source.publishers, subscribers: sink.subscribers, longest_pauses }
+    }
 }
 
 impl Drop for Workload {
@@ -204,10 +239,14 @@ impl Shared {
                 return assert!(is_dropped, "no node is available for client {client}");
             };
             state.clients[client].node = node;
+            state.clients[client].attempts += 1;
+            let is_patient = state.clients[client].attempts <= ATTEMPTS_MAX;
             drop(state);
             match run(address) {
                 Ok(()) => return,
-                Err(error) if is_connection_lost(&error) || is_unavailable(&error) => first = node + 1,
+                Err(error) if is_patient && (is_connection_lost(&error) || is_unavailable(&error)) => {
+                    first = node + 1;
+                }
                 Err(error) => panic!("client {client} at node {node}: {error}"),
             }
             thread::sleep(RECONNECT_DELAY);
@@ -219,6 +258,7 @@ impl Shared {
         let pause = state.last_progress.replace(now).map_or(Duration::ZERO, |last| now - last);
         state.longest_pause = state.longest_pause.max(pause);
         state.progress_count += 1;
+        state.attempts = 0;
         // The receiver is gone if the test has failed.
         let _ = self.progress.send(Progress { client, node: state.node });
     }

@@ -5,14 +5,14 @@
 
 use broker_core::codec::{QoS, Version};
 use broker_core::internal::base::rng::Rng;
-use quorate_process::{Cluster, DiskModel, Signal, Stage};
+use quorate_process::{Cluster, DiskModel, Signal};
 use std::net::SocketAddr;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
 use tests::numbered::{NumberedSubscriber, violations};
 use tests::workload::{Outcome, PublisherSpec, Workload};
-use tests::{Workdir, binary_under_test, eventually, free_address, number_from_env, succeed};
+use tests::{binary_under_test, eventually, number_from_env, succeed};
 
 const PUBLISHERS: [PublisherSpec; 2] =
     [(1, Version::V3, "numbers/1", QoS::AtLeastOnce), (3, Version::V5, "numbers/2", QoS::ExactlyOnce)];
@@ -81,8 +81,7 @@ fn async_durability_loses_acknowledged_messages() {
 #[test]
 #[ignore = "ci/power-cuts runs it: it needs root"]
 fn cut_discards_unsynced_data_and_names() {
-    let dir = Workdir::new();
-    let mut cluster = Cluster::new("sh".as_ref(), dir.root()).unwrap();
+    let mut cluster = Cluster::temporary("sh".as_ref()).unwrap();
     cluster.add_program("shell", |_| Ok(Command::new("true"))).unwrap();
     cluster[0].add_disk(DiskModel::SD_CARD).unwrap();
     let data = cluster[0].data_dir();
@@ -98,24 +97,19 @@ struct Site {
     cluster: Cluster,
     addresses: Vec<SocketAddr>,
     rng: Rng,
-    /// Outlives the cluster, whose disks are mounted in it.
-    _dir: Workdir,
 }
 
 impl Site {
     fn start(nodes: usize, options: &str) -> Self {
         let mut rng = Rng::from_seed(number_from_env("QUORATE_POWER_CUT_SEED", 1));
-        let dir = Workdir::new();
-        let addresses = Vec::from_iter((0..nodes).map(|_| [free_address(), free_address()]));
-        let mut cluster = Cluster::new(&binary_under_test(), dir.root()).unwrap();
-        cluster.add_founders("lab", &addresses, &format!("{OPTIONS}{options}")).unwrap();
+        let mut cluster = Cluster::temporary(&binary_under_test()).unwrap();
+        let addresses = cluster.add_nodes(nodes, &format!("{OPTIONS}{options}")).unwrap();
         for node in cluster.iter_mut() {
             // A slow flush widens the time in which a premature acknowledgement is exposed.
             let flush_time = Duration::from_millis(rng.between(3, 25));
             node.add_disk(DiskModel { flush_time, ..DiskModel::SD_CARD }).unwrap();
         }
-        let addresses = addresses.iter().map(|[mqtt, _]| *mqtt).collect();
-        let mut site = Site { cluster, addresses, rng, _dir: dir };
+        let mut site = Site { cluster, addresses, rng };
         site.start_nodes(None);
         site
     }
@@ -190,16 +184,12 @@ impl Site {
 
     /// Starts the stopped nodes other than `except`, and waits until they serve.
     fn start_nodes(&mut self, except: Option<usize>) {
-        let stage = if self.cluster.len() > 1 { Stage::Ready } else { Stage::Listening };
         for (index, node) in self.cluster.iter_mut().enumerate() {
             if node.pid().is_none() && Some(index) != except {
                 node.start().unwrap();
             }
         }
-        eventually(|| {
-            self.cluster.check_running().unwrap();
-            self.cluster.iter_mut().all(|node| node.pid().is_none() || node.stage().unwrap() >= stage)
-        });
+        self.cluster.wait_until_ready().unwrap();
     }
 }
 

@@ -7,7 +7,7 @@
 //! messages. The [results] go into a [report].
 //!
 //! The experiments of the `bench` binary start their own brokers, and share the [client], the
-//! [meter] and the report formats with `quorate bench`.
+//! [meter] and the report formats with `quorate bench`. Under faults, they use a [`WorkloadClient`].
 //!
 //! **Internal to Quorate.** Only the items that `real-runtime` re-exports and documents are covered by the
 //! compatibility promise.
@@ -30,6 +30,7 @@ mod schedule;
 mod schedule_timer;
 pub mod stamp;
 pub mod target;
+mod workload_client;
 
 pub use client::BenchClient;
 pub use endpoint::Endpoint;
@@ -39,6 +40,7 @@ pub use endpoint::Login;
 pub use plan::{LoadOptions, Plan, PlanError, Speed, Workload};
 pub use preset::Preset;
 pub use target::BrokerSpec;
+pub use workload_client::{ClientEvent, ClientTiming, ConnectionError, WorkloadClient};
 
 use meter::Meter;
 use progress::Progress;

@@ -1,26 +1,33 @@
 //! Real nodes on this host.
 
-use crate::node::{CONFIG_FILE, DATA_DIR, LOG_FILE, Node};
-use crate::process::failed;
+use crate::loopback::free_address;
+use crate::node::{LOG_FILE, Node, Stage};
+use crate::process::{failed, succeed};
 use crate::serve::{cluster_table, node_config, serve};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::{Deref, DerefMut};
 use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
+use tempfile::TempDir;
 
+const CONFIG_FILE: &str = "quorate.toml";
+const DATA_DIR: &str = "data";
 const START_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A slice of [`Node`]s, in the directories `node-1`, `node-2` and so on, as `quorate prepare` lays them out.
 ///
-/// Add the nodes, [start](Self::start_all) them, and [wait](Self::wait_until) until they serve. Then index the
-/// cluster to inject faults. Dropping it kills the processes, and leaves the files. Errors name their node.
+/// Add the nodes, [start](Self::start_all) them, and [wait](Self::wait_until_ready) until they serve. Then
+/// index the cluster to inject faults. Dropping it kills the processes. Errors name their node.
 #[derive(Debug)]
 pub struct Cluster {
     program: PathBuf,
     dir: PathBuf,
     nodes: Vec<Node>,
+    /// Declared last, so that it is deleted after the nodes have exited.
+    _temporary_dir: Option<TempDir>,
 }
 
 impl Cluster {
@@ -28,7 +35,29 @@ impl Cluster {
     pub fn new(program: &Path, dir: &Path) -> io::Result<Self> {
         // Commands run in other directories. A bare name is looked up on the `PATH`.
         let program = if program.iter().count() > 1 { path::absolute(program)? } else { program.to_owned() };
-        Ok(Cluster { program, dir: dir.to_owned(), nodes: Vec::new() })
+        Ok(Cluster { program, dir: dir.to_owned(), nodes: Vec::new(), _temporary_dir: None })
+    }
+
+    /// Like [`Cluster::new`], in a directory that is deleted on drop.
+    pub fn temporary(program: &Path) -> io::Result<Self> {
+        let dir = temporary_dir()?;
+        let cluster = Cluster::new(program, dir.path())?;
+        Ok(Cluster { _temporary_dir: Some(dir), ..cluster })
+    }
+
+    /// The path of a file in the cluster's directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(name)
+    }
+
+    /// Reads a text file in the cluster's directory.
+    pub fn read(&self, name: &str) -> io::Result<String> {
+        fs::read_to_string(self.path(name)).map_err(|error| failed(&format!("read {name}"), error))
+    }
+
+    /// Writes a text file in the cluster's directory.
+    pub fn write(&self, name: &str, text: &str) -> io::Result<()> {
+        fs::write(self.path(name), text).map_err(|error| failed(&format!("write {name}"), error))
     }
 
     /// A command of the executable in the cluster's directory. The `arguments` are separated by spaces.
@@ -40,7 +69,17 @@ impl Cluster {
 
     /// Adds a Quorate node with a [`node_config`].
     pub fn add_node(&mut self, listen: Option<SocketAddr>, options: &str) -> io::Result<()> {
-        self.add_prepared(self.create_node_dir()?).configure(&node_config(listen, DATA_DIR, options))
+        let node = self.add_prepared(&self.create_node_dir()?);
+        node.serving_stage = if options.contains("[cluster]") { Stage::Ready } else { Stage::Listening };
+        node.configure(&node_config(listen, DATA_DIR, options))
+    }
+
+    /// Adds [founders](Self::add_founders) on free ports of 127.0.0.1. Returns their addresses for clients.
+    pub fn add_nodes(&mut self, count: usize, options: &str) -> io::Result<Vec<SocketAddr>> {
+        let addresses = (0..count).map(|_| Ok([free_address()?, free_address()?]));
+        let addresses = addresses.collect::<io::Result<Vec<_>>>()?;
+        self.add_founders("lab", &addresses, options)?;
+        Ok(addresses.iter().map(|[mqtt, _]| *mqtt).collect())
     }
 
     /// Adds the founders of the cluster `name`, each with its addresses for clients and for peers. Their
@@ -59,11 +98,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds the Quorate node whose `quorate.toml` is in `dir`.
-    pub fn add_prepared(&mut self, dir: PathBuf) -> &mut Node {
-        let mut command = serve(Command::new(&self.program), dir.join(CONFIG_FILE));
-        command.current_dir(&dir);
-        self.nodes.push_mut(Node::new(format!("node {}", self.len() + 1), command, dir))
+    /// Runs `quorate prepare` with `flags` for the directory `site`, and adds a node for each of `hosts`.
+    pub fn prepare(&mut self, site: &str, flags: &str, hosts: &[Ipv4Addr]) -> io::Result<()> {
+        succeed(
+            self.subcommand(&format!("prepare {site} {flags}")).args(hosts.iter().map(Ipv4Addr::to_string)),
+        )?;
+        for number in 1..=hosts.len() {
+            let node = self.add_prepared(&self.path(&format!("{site}/node-{number}")));
+            node.serving_stage = if hosts.len() > 1 { Stage::Ready } else { Stage::Listening };
+        }
+        Ok(())
+    }
+
+    /// Adds the Quorate node with the file `config`, which names `data_dir`. Both paths are absolute.
+    pub fn add_configured(&mut self, config: PathBuf, data_dir: PathBuf) -> &mut Node {
+        let command = serve(Command::new(&self.program), &config);
+        let mut node = Node::new(format!("node {}", self.len() + 1), command, config, data_dir);
+        let dir = node.dir().to_owned();
+        node.command.current_dir(dir);
+        self.nodes.push_mut(node)
     }
 
     /// Adds another program. `set_up` writes its files to the given directory, and returns its command.
@@ -75,7 +128,7 @@ impl Cluster {
         let dir = self.create_node_dir()?;
         let mut command = set_up(&dir).map_err(|error| failed(&format!("configure {name}"), error))?;
         command.stdin(Stdio::piped());
-        self.nodes.push(Node::new(name.to_owned(), command, dir));
+        self.nodes.push(Node::new(name.to_owned(), command, dir.join(CONFIG_FILE), dir.join(DATA_DIR)));
         Ok(())
     }
 
@@ -115,15 +168,34 @@ impl Cluster {
         Ok(())
     }
 
+    /// The name of a started Quorate node that does not serve clients yet. Fails if a node has exited.
+    pub fn first_unready(&mut self) -> io::Result<Option<String>> {
+        self.check_running()?;
+        for node in self.iter_mut().filter(|node| node.pid().is_some()) {
+            if node.stage()? < node.serving_stage {
+                return Ok(Some(node.name.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Blocks until all started Quorate nodes serve clients.
+    pub fn wait_until_ready(&mut self) -> io::Result<()> {
+        self.wait_until(POLL_INTERVAL, |cluster| match cluster.first_unready()? {
+            Some(name) => Err(io::Error::other(format!("{name} is not ready"))),
+            None => Ok(()),
+        })
+    }
+
     /// Blocks until `probe` succeeds. Fails if a node exits, or after two minutes.
     pub fn wait_until(
         &mut self,
         interval: Duration,
-        mut probe: impl FnMut() -> io::Result<()>,
+        mut probe: impl FnMut(&mut Self) -> io::Result<()>,
     ) -> io::Result<()> {
         let started = Instant::now();
         loop {
-            let result = probe();
+            let result = probe(self);
             // Check even after a success: another broker on the same address may have answered.
             self.check_running()?;
             let Err(error) = result else { return Ok(()) };
@@ -139,11 +211,21 @@ impl Cluster {
         self.iter().map(Node::log).collect()
     }
 
-    /// Copies the output of all processes of each node to `node-N.log` in `dir`.
-    pub fn copy_logs(&self, dir: &Path) -> io::Result<()> {
-        (1..).zip(self.iter()).try_for_each(|(number, node)| {
-            fs::copy(node.dir().join(LOG_FILE), dir.join(format!("node-{number}.log"))).map(drop)
-        })
+    /// Writes the `other` files, and the output of all processes of each node as `node-N.log`, to a new
+    /// directory that outlives this process.
+    pub fn save_logs(&self, other: &[(&str, String)]) -> io::Result<PathBuf> {
+        let (dir, describe) = (temporary_dir()?.keep(), |error| failed("save a log", error));
+        for (name, text) in other {
+            fs::write(dir.join(name), text).map_err(describe)?;
+        }
+        for (number, node) in (1..).zip(self.iter()) {
+            fs::copy(node.dir().join(LOG_FILE), dir.join(format!("node-{number}.log"))).map_err(describe)?;
+        }
+        Ok(dir)
+    }
+
+    fn add_prepared(&mut self, dir: &Path) -> &mut Node {
+        self.add_configured(dir.join(CONFIG_FILE), dir.join(DATA_DIR))
     }
 
     fn create_node_dir(&self) -> io::Result<PathBuf> {
@@ -151,6 +233,10 @@ impl Cluster {
         fs::create_dir_all(&dir).map_err(|error| failed(&format!("create {}", dir.display()), error))?;
         Ok(dir)
     }
+}
+
+fn temporary_dir() -> io::Result<TempDir> {
+    tempfile::tempdir().map_err(|error| failed("create a temporary directory", error))
 }
 
 impl Deref for Cluster {
@@ -174,14 +260,13 @@ mod tests {
 
     #[test]
     fn restarted_node_reports_only_its_new_output() {
-        let dir = tempfile::tempdir().unwrap();
-        let mut cluster = Cluster::new("sh".as_ref(), dir.path()).unwrap();
+        let mut cluster = Cluster::temporary("sh".as_ref()).unwrap();
         let mut command = cluster.subcommand("-c");
         command.arg("if [ -e ran ]; then echo broken; else touch ran; echo cluster ready; fi");
         cluster.add_program("script", |_| Ok(command)).unwrap();
         for (output, stage) in [("): cluster ready", Stage::Ready), ("): broken", Stage::Down)] {
             cluster[0].start().unwrap();
-            let exit = cluster.wait_until(Duration::from_millis(1), || Err(io::ErrorKind::Other.into()));
+            let exit = cluster.wait_until(Duration::from_millis(1), |_| Err(io::ErrorKind::Other.into()));
             assert!(exit.unwrap_err().to_string().ends_with(output));
             assert_eq!(cluster[0].stage().unwrap(), stage);
         }

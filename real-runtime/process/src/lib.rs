@@ -1,8 +1,8 @@
 //! Starts, observes and ends broker processes, for `quorate dev`, `chaos`, `bench`, the tests and xtask.
 //!
 //! A [`Cluster`] configures, starts and awaits real nodes. Each [`Node`] can be killed, frozen, wiped and
-//! restarted, and logs to a file. A caller that must follow the output line by line uses the same parts
-//! directly: [`node_config`], [`cluster_table`], [`serve()`] and [`WallClock`].
+//! restarted, and logs to a file. A caller that must follow the output line by line uses
+//! [`Node::start_piped`] instead. The module [`loopback`] finds free addresses.
 //!
 //! On a [modelled disk](Node::add_disk), a node can have slow storage and [lose its power](Cluster::cut_power).
 //!
@@ -15,6 +15,7 @@
 mod cluster;
 mod cpu_quota;
 mod disk;
+pub mod loopback;
 mod node;
 mod output;
 mod process;
@@ -27,7 +28,7 @@ pub use cpu_quota::CpuQuota;
 pub use disk::{DiskModel, DiskUsage};
 pub use node::{Node, Stage};
 pub use output::{Output, Stream, WaitError, log_to};
-pub use process::{Process, describe_exit};
+pub use process::{Process, check_success, describe_exit, output_text, succeed};
 pub use rustix::process::Signal;
 pub use serve::{cluster_table, node_config, serve};
 pub use status_line::StatusLine;

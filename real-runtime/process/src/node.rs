@@ -9,15 +9,13 @@ use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::{Command, ExitStatus, Stdio};
 
-pub(crate) const CONFIG_FILE: &str = "quorate.toml";
-pub(crate) const DATA_DIR: &str = "data";
 /// The output of all of a node's processes.
 pub(crate) const LOG_FILE: &str = "output.log";
 const LOG_BYTES_MAX: u64 = 1 << 30;
 
-/// A broker with its own directory, whether or not its process is running. Dropping it kills the process.
+/// A broker with its own files, whether or not its process is running. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Node {
     /// The name in error messages.
@@ -25,6 +23,10 @@ pub struct Node {
     /// The command of the next start.
     pub command: Command,
     dir: PathBuf,
+    config: PathBuf,
+    data_dir: PathBuf,
+    /// The stage at which the node serves clients.
+    pub(crate) serving_stage: Stage,
     clock: Option<WallClock>,
     disk: Option<Disk>,
     process: Option<Process>,
@@ -45,29 +47,41 @@ pub enum Stage {
 }
 
 impl Node {
-    pub(crate) fn new(name: String, command: Command, dir: PathBuf) -> Self {
-        Node { name, command, dir, clock: None, disk: None, process: None, stage: Stage::Down, log_offset: 0 }
+    pub(crate) fn new(name: String, command: Command, config: PathBuf, data_dir: PathBuf) -> Self {
+        Node {
+            name,
+            command,
+            dir: config.parent().expect("a file has a directory").to_owned(),
+            config,
+            data_dir,
+            serving_stage: Stage::Ready,
+            clock: None,
+            disk: None,
+            process: None,
+            stage: Stage::Down,
+            log_offset: 0,
+        }
     }
 
-    /// The directory with the node's configuration, data directory and log.
+    /// The directory with the node's configuration and log.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
     /// The data directory.
     pub fn data_dir(&self) -> PathBuf {
-        self.dir.join(DATA_DIR)
+        self.data_dir.clone()
     }
 
     /// Appends TOML to the configuration.
     pub fn configure(&self, text: &str) -> io::Result<()> {
-        let written = self.append_to(CONFIG_FILE).and_then(|mut file| file.write_all(text.as_bytes()));
+        let written = append_to(&self.config).and_then(|mut file| file.write_all(text.as_bytes()));
         written.map_err(|error| self.failed("configure", error))
     }
 
     /// Gives the node's later processes and subcommands a wall clock of their own.
     pub fn add_clock(&mut self) -> io::Result<WallClock> {
-        let clock = WallClock::new(self.dir.join("clock"))?;
+        let clock = WallClock::new(self.config.with_extension("clock"))?;
         clock.attach(&mut self.command);
         Ok(self.clock.insert(clock).clone())
     }
@@ -111,18 +125,35 @@ impl Node {
     /// Starts a process on the existing data, in place of any previous process.
     pub fn start(&mut self) -> io::Result<()> {
         self.kill()?;
-        let log = self.append_to(LOG_FILE).map_err(|error| self.failed("open the log of", error))?;
+        let log =
+            append_to(&self.dir.join(LOG_FILE)).map_err(|error| self.failed("open the log of", error))?;
         self.log_offset = log.metadata()?.len();
         log_to(&mut self.command, log)?;
-        let action = format!("run {}", self.command.get_program().display());
-        self.process = Some(Process::spawn(&mut self.command).map_err(|error| failed(&action, error))?);
-        Ok(())
+        self.spawn().map(drop)
+    }
+
+    /// Like [`Node::start`], but the caller reads the output from the pipes of the process. The node then has
+    /// no [log](Node::log) and no [stage](Node::stage).
+    pub fn start_piped(&mut self) -> io::Result<&mut Process> {
+        self.kill()?;
+        self.command.stdout(Stdio::piped()).stderr(Stdio::piped());
+        self.spawn()
+    }
+
+    /// The process, from a start until the next kill.
+    pub fn process(&mut self) -> Option<&mut Process> {
+        self.process.as_mut()
+    }
+
+    /// Hands the process over to the caller. The node then counts as stopped.
+    pub fn take_process(&mut self) -> Option<Process> {
+        self.stage = Stage::Down;
+        self.process.take()
     }
 
     /// Kills the process, if there is one, and waits until it has exited.
     pub fn kill(&mut self) -> io::Result<()> {
-        let Some(mut process) = self.process.take() else { return Ok(()) };
-        self.stage = Stage::Down;
+        let Some(mut process) = self.take_process() else { return Ok(()) };
         process.kill().map_err(|error| self.failed("kill", error))?;
         if self.clock.is_some() {
             WallClock::clean_up_after(process.pid());
@@ -183,8 +214,10 @@ impl Node {
         self.disk.as_mut().ok_or_else(|| io::Error::other(format!("{} has no modelled disk", self.name)))
     }
 
-    fn append_to(&self, file: &str) -> io::Result<File> {
-        File::options().create(true).append(true).open(self.dir.join(file))
+    fn spawn(&mut self) -> io::Result<&mut Process> {
+        let action = format!("run {}", self.command.get_program().display());
+        let process = Process::spawn(&mut self.command).map_err(|error| failed(&action, error))?;
+        Ok(self.process.insert(process))
     }
 
     fn failed(&self, action: &str, error: io::Error) -> io::Error {
@@ -198,4 +231,8 @@ impl Drop for Node {
             eprintln!("{error}");
         }
     }
+}
+
+fn append_to(path: &Path) -> io::Result<File> {
+    File::options().create(true).append(true).open(path)
 }

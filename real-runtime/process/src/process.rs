@@ -3,7 +3,7 @@
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
-use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus};
+use std::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command, ExitStatus, Output};
 use std::{fmt, io, thread};
 
 /// A child process. Dropping it kills the process, and waits until it has exited.
@@ -116,6 +116,22 @@ pub fn describe_exit(status: ExitStatus) -> String {
         (None, Some(signal)) => format!("by signal {signal}"),
         (None, None) => status.to_string(),
     }
+}
+
+/// Runs `command`, and fails with its output unless it succeeds.
+pub fn succeed(command: &mut Command) -> io::Result<()> {
+    let result = command.output().and_then(|output| check_success(&output));
+    result.map_err(|error| failed(&format!("run {command:?}"), error))
+}
+
+/// Fails with the text of `output` unless its process has succeeded.
+pub fn check_success(output: &Output) -> io::Result<()> {
+    if output.status.success() { Ok(()) } else { Err(io::Error::other(output_text(output))) }
+}
+
+/// The standard output and standard error of a process.
+pub fn output_text(output: &Output) -> String {
+    String::from_utf8_lossy(&[&*output.stdout, &*output.stderr].concat()).trim_end().to_owned()
 }
 
 /// Builds the error "cannot `action`: `error`".

@@ -1,14 +1,14 @@
 //! Tests the CPU and memory cost of password checks.
 
 use super::{ACCEPTED, BAD_LOGIN, configure, login, start_cluster};
-use std::os::unix::net::UnixStream;
-use tests::{TIMEOUT, Workdir, eventually, http};
+use quorate_admin::admin_api::client::Client;
+use tests::{TIMEOUT, Workdir, block_on, eventually, http};
 
 /// Reads the metric `quorate_password_cache_NAME` through the admin socket of `node`.
 fn cache_metric(dir: &Workdir, node: u8, name: &str) -> usize {
-    let socket = UnixStream::connect(dir.path(&format!("{node}/admin.sock"))).expect("the node listens");
-    socket.set_read_timeout(Some(TIMEOUT)).expect("the timeout is valid");
-    http::metric(&http::get(socket, "/metrics"), &format!("quorate_password_cache_{name}"))
+    let client = Client::for_socket(&dir.path(&node.to_string()));
+    let metrics = block_on(client.get("/metrics", TIMEOUT)).expect("the node responds").body;
+    http::metric(&String::from_utf8_lossy(&metrics), &format!("quorate_password_cache_{name}"))
         .expect("the metric exists")
 }
 

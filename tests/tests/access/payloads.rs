@@ -1,13 +1,14 @@
 //! Live and retained payloads need the same permission as archived ones.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use quorate_admin::admin_api::client::Client as HttpClient;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use tests::{Client, Cluster, Workdir, dial, http, v5};
+use tests::{Client, Cluster, TIMEOUT, Workdir, block_on, http, sources, v5};
+use tokio::time::timeout;
 
 const MONITOR: &str = "Authorization: Bearer monitor-0123456789abcdef\r\n";
-const ADMIN: &str = "Authorization: Bearer admin-0123456789abcdef\r\n";
 const CONFIG: &str = "admin.token_file = 'admin-token'
 monitoring = { listen = ['{http}'], token_file = 'monitoring-token' }
 acl = [
@@ -17,15 +18,22 @@ acl = [
 const TOPICS: [&str; 2] = ["lab/open", "lab/private"];
 
 /// The first traced message on `topic`.
-fn traced(address: SocketAddr, route: &str, topic: &str, token: &str) -> String {
-    let mut stream = dial(address);
-    write!(stream, "GET {route}?topic={topic} HTTP/1.1\r\nHost: localhost\r\n{token}\r\n").unwrap();
-    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
-    lines.find(|line| line.contains("PUBLISH")).expect("the trace has a message")
+fn traced(address: SocketAddr, route: &str, topic: &str, token_file: &Path) -> String {
+    let client = HttpClient::new(&address.to_string()).unwrap().with_token_file(token_file).unwrap();
+    let mut message = None;
+    let mut on_line = |line: &[u8]| {
+        message = Some(String::from_utf8_lossy(line).into_owned()).filter(|line| line.contains("PUBLISH"));
+        message.is_none()
+    };
+    let path = format!("{route}?topic={topic}");
+    let trace = async { timeout(TIMEOUT, client.stream_lines(&path, TIMEOUT, &mut on_line)).await };
+    block_on(trace).unwrap().unwrap();
+    message.expect("the trace has a message")
 }
 
 /// Whether each route that can show the payload of `topic` does so.
-fn shown(address: SocketAddr, topic: &str, token: &str) -> Vec<bool> {
+fn shown(address: SocketAddr, topic: &str, token_file: &Path) -> Vec<bool> {
+    let token = format!("Authorization: Bearer {}", sources::read(token_file));
     let paths = [
         format!("/api/topics?search={topic}"),
         format!("/api/v1/retained?filter={topic}"),
@@ -34,11 +42,11 @@ fn shown(address: SocketAddr, topic: &str, token: &str) -> Vec<bool> {
         format!("/api/v1/topic?topic={topic}"),
     ];
     let bodies = paths.map(|path| {
-        let response = http::request(address, "GET", &path, token, "");
+        let response = http::request(address, "GET", &path, &token, "");
         assert_eq!(response.status(), 200, "{path}");
         response.json().to_string()
     });
-    let traces = ["/api/trace", "/api/v1/trace"].map(|route| traced(address, route, topic, token));
+    let traces = ["/api/trace", "/api/v1/trace"].map(|route| traced(address, route, topic, token_file));
     bodies.iter().chain(&traces).map(|body| body.contains("subject-17")).collect()
 }
 
@@ -58,8 +66,8 @@ fn the_monitoring_token_reads_only_the_payloads_of_an_anonymous_client() {
                 publish();
             }
         });
-        let reader =
-            scope.spawn(|| [MONITOR, ADMIN].map(|token| TOPICS.map(|topic| shown(address, topic, token))));
+        let files = ["monitoring-token", "admin-token"].map(|name| dir.path(name));
+        let reader = scope.spawn(move || files.map(|file| TOPICS.map(|topic| shown(address, topic, &file))));
         let found = reader.join();
         is_done.store(true, Ordering::Relaxed);
         found.unwrap()

@@ -95,7 +95,7 @@ fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
     let status = |method: &str, target: &str, headers: &str, body: &str| {
         let response = http::request(node, method, target, headers, body);
         assert!(
-            !response.head.to_lowercase().contains("access-control-"),
+            !response.headers.keys().any(|name| name.as_str().contains("access-control-")),
             "no other origin may read {target}"
         );
         response.status()

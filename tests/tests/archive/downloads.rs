@@ -1,8 +1,9 @@
 //! A download is complete, or says that it is not.
 
 use super::{publish, start};
+use ::http::{Request, Version};
 use tests::http::{self, MockServer};
-use tests::{Client, ConnectExt as _, Workdir, dial, v5};
+use tests::{Client, ConnectExt as _, Workdir, v5};
 
 #[test]
 fn every_format_reports_a_gap_and_http_1_0_is_refused() {
@@ -19,7 +20,8 @@ fn every_format_reports_a_gap_and_http_1_0_is_refused() {
         }
     }
     for route in ["readings", "database"] {
-        let body = http::get(dial(nodes.http_address(1)), &format!("/api/v1/archive/{route}"));
+        let request = Request::get(format!("/api/v1/archive/{route}")).version(Version::HTTP_10);
+        let body = http::send(nodes.http_address(1), request, "").text();
         assert!(body.contains("proxy_http_version 1.1"), "{route}: {}", body.len());
     }
 }

@@ -2,15 +2,13 @@
 //! machine in turn is destroyed and replaced. pandas then reads the export of each node.
 
 use broker_core::internal::base::rng::Rng;
-use quorate_process::{Cluster, DiskModel, Stage};
+use quorate_process::{Cluster, DiskModel};
 use serde_json::Value;
 use std::fs;
 use std::time::Duration;
 use tests::external_clients::python_with_paho;
 use tests::sources::root;
-use tests::{
-    Process, Workdir, binary_under_test, eventually, free_hosts, number_from_env, poll_within, succeed,
-};
+use tests::{Process, Workdir, binary_under_test, free_hosts, number_from_env, poll_within, succeed};
 
 const SENSORS: u64 = 100;
 const ADMIN: &str = "--connection lab/connection.toml";
@@ -24,11 +22,9 @@ fn no_reading_is_missing_after_each_machine_was_replaced() {
     let (dir, hosts) = (Workdir::new(), free_hosts::<3>());
     let mut rng = Rng::from_seed(number_from_env("QUORATE_POWER_CUT_SEED", 1));
     dir.write("rules.toml", RULES);
-    dir.succeed(&format!("prepare lab --acl rules.toml {} {} {}", hosts[0], hosts[1], hosts[2]));
-    let mut nodes = Cluster::new(&binary_under_test(), &dir.path("lab")).unwrap();
-    for node in 1..=3 {
-        nodes.add_prepared(dir.path(&format!("lab/node-{node}"))).add_disk(DiskModel::SD_CARD).unwrap();
-    }
+    let mut nodes = Cluster::new(&binary_under_test(), dir.root()).unwrap();
+    nodes.prepare("lab", "--acl rules.toml", &hosts).unwrap();
+    nodes.iter_mut().for_each(|node| node.add_disk(DiskModel::SD_CARD).unwrap());
     start(&mut nodes);
     dir.succeed(&format!("archive {ADMIN} add lab/+/reading --keep 365d"));
     dir.write(
@@ -78,10 +74,7 @@ fn no_reading_is_missing_after_each_machine_was_replaced() {
 
 fn start(nodes: &mut Cluster) {
     nodes.start_all().unwrap();
-    eventually(|| {
-        nodes.check_running().unwrap();
-        nodes.iter_mut().all(|node| node.stage().unwrap() >= Stage::Ready)
-    });
+    nodes.wait_until_ready().unwrap();
 }
 
 /// Waits until three copies are complete, and have several new readings for each sensor.

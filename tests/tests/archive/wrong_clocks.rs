@@ -1,10 +1,10 @@
 //! A wrong clock at one node costs no reading, whatever the retention and the deletions are.
 
-use quorate_process::{Cluster, Stage, WallClock};
+use quorate_process::{Cluster, WallClock};
 use std::net::SocketAddr;
 use std::time::UNIX_EPOCH;
 use tests::installed::report_skipped;
-use tests::{Client, Workdir, binary_under_test, eventually, free_address, run, succeed, v5};
+use tests::{Client, binary_under_test, eventually, run, succeed, v5};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -21,12 +21,11 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     if !WallClock::is_available() {
         return report_skipped("libfaketime is not installed");
     }
-    let (dir, addresses) = (Workdir::new(), [(); 3].map(|()| [free_address(), free_address()]));
-    let mut nodes = Cluster::new(&binary_under_test(), dir.root()).unwrap();
-    nodes.add_founders("lab", &addresses, "").unwrap();
+    let mut nodes = Cluster::temporary(&binary_under_test()).unwrap();
+    let addresses = nodes.add_nodes(3, "").unwrap();
     let clock = nodes[0].add_clock().unwrap();
     nodes.start_all().unwrap();
-    eventually(|| nodes.iter_mut().all(|node| node.stage().unwrap() >= Stage::Ready));
+    nodes.wait_until_ready().unwrap();
     let admin = |node: usize, line: &str| {
         succeed(&mut nodes[node].subcommand(&format!("{line} --config quorate.toml")))
     };
@@ -40,14 +39,14 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     admin(1, "archive add lab/#");
 
     // The deletion reaches ten days into the future, and the first retention is set by the same clock.
-    Client::when_available(addresses[1][0], &v5("sensor")).publish("lab/a", "0");
+    Client::when_available(addresses[1], &v5("sensor")).publish("lab/a", "0");
     shift(&clock, 10 * DAY_MS);
     admin(0, "archive delete lab/# --yes");
-    publish_and_check(addresses[1][0]);
+    publish_and_check(addresses[1]);
     let mut with_right_clock = nodes.subcommand("archive add lab/# --keep 7d --config quorate.toml");
     run(with_right_clock.current_dir(nodes[0].dir())).assert_error(2, "--yes");
     admin(0, "archive add lab/# --keep 7d --yes");
-    publish_and_check(addresses[1][0]);
+    publish_and_check(addresses[1]);
 
     shift(&clock, -10 * DAY_MS);
     let policy = || {
@@ -56,7 +55,7 @@ fn retention_and_deletions_spare_the_readings_of_a_node_with_a_wrong_clock() {
     };
     let started_ms = policy()["started_ms"].as_i64().unwrap();
     eventually(|| policy()["retention_ms"].as_i64().unwrap() < started_ms - 9 * DAY_MS);
-    publish_and_check(addresses[0][0]);
+    publish_and_check(addresses[0]);
     shift(&clock, 0);
-    publish_and_check(addresses[0][0]);
+    publish_and_check(addresses[0]);
 }

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 use tests::installed::are_installed;
-use tests::{Cluster, Workdir, dial, free_address, http, number_from_env, poll_within, send_signal, succeed};
+use tests::{Cluster, Workdir, free_address, http, number_from_env, poll_within, send_signal, succeed};
 use wan::Wan;
 
 /// The timeout for a reconnection, an alert, or the delivery of a backlog.
@@ -145,9 +145,13 @@ fn kill_runner(cluster: &mut Cluster, flows: &[Flow]) {
     cluster.start_all();
 }
 
+fn partition_time() -> Duration {
+    Duration::from_secs(number_from_env("QUORATE_PARTITION_S", 0))
+}
+
 fn partition(cluster: &Cluster, wan: &Wan, flows: &[Flow]) {
-    let until = Instant::now() + Duration::from_secs(number_from_env("QUORATE_PARTITION_S", 0));
-    let metrics = |node| http::get(dial(cluster.http_address(node)), "/metrics");
+    let until = Instant::now() + partition_time();
+    let metrics = |node| http::get(cluster.http_address(node), "/metrics");
     let nodes_with = |line: &str| cluster.running().filter(|node| metrics(*node).contains(line)).count();
     wan.set_cut(true);
     eventually_across_bridge(|| nodes_with("quorate_alert_active{alert=\"bridge_down\"} 1") > 0);

@@ -2,7 +2,7 @@
 //! nodes.
 
 use serde_json::{Value, json};
-use tests::{Client, Cluster, ConnectExt as _, dial, eventually, http, poll_until, v3};
+use tests::{Client, Cluster, ConnectExt as _, eventually, http, poll_until, v3};
 
 /// Starts a cluster with eight shards and further `[cluster]` options.
 fn start(count: u8, options: &str) -> Cluster {
@@ -18,7 +18,7 @@ fn start_all(nodes: &mut Cluster) {
 }
 
 fn get(nodes: &Cluster, node: u8, path: &str) -> String {
-    http::get(dial(nodes.http_address(node)), path)
+    http::get(nodes.http_address(node), path)
 }
 
 fn api(nodes: &Cluster, path: &str) -> Value {

@@ -71,6 +71,7 @@ const CRATES: &[(&str, &[&str])] = &[
             "quorate-common",
             "quorate-fault-proxy",
             "quorate-ledger",
+            "quorate-loadgen",
             "quorate-node",
             "quorate-process",
             "quorate-server",
@@ -86,8 +87,10 @@ const CRATES: &[(&str, &[&str])] = &[
         &[
             "broker-core",
             "chaos-scenarios",
+            "quorate-admin",
             "quorate-common",
             "quorate-ledger",
+            "quorate-loadgen",
             "quorate-node",
             "quorate-process",
             "quorate-recorder",

@@ -1,4 +1,4 @@
-//! A small MQTT client connection, for `chaos record`, `chaos demo` and the checks of `chaos torture`. Only
+//! A small MQTT client connection, for `chaos record` and the checks of `chaos torture`. Only
 //! the `chaos` command uses this module; it is not a stable interface.
 //!
 //! A connection acknowledges the messages that it receives. Timeouts and pings are left to the caller.

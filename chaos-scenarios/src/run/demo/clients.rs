@@ -6,18 +6,15 @@
 
 use super::controls::NODES;
 use super::ledger::{Ledger, SENSORS};
-use crate::run::connection::{Connection, Dialer};
-use broker_core::codec::packet::{Connect, Publish, SubscriptionOptions};
-use broker_core::codec::{Packet, QoS, Version};
-use quorate_common::address::Address;
-use quorate_node::mqtt_client::Publisher;
+use broker_core::codec::packet::{Connect, Publish};
+use broker_core::codec::{QoS, Version};
+use quorate_loadgen::{ClientEvent, ClientTiming, Endpoint, WorkloadClient};
 use serde::Serialize;
 use std::cell::RefCell;
-use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// The index of the logger among the clients. The sensors come first.
 pub(super) const LOGGER: usize = SENSORS.len();
@@ -29,8 +26,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest wait for a packet, before a client looks for new readings and controls.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause before a client tries the next node.
-const RETRY_DELAY: Duration = Duration::from_millis(250);
+const TIMING: ClientTiming = ClientTiming {
+    ping_timeout: RESPONSE_TIMEOUT.saturating_sub(PING_INTERVAL),
+    ack_timeout: Some(RESPONSE_TIMEOUT),
+    ..ClientTiming::new(RESPONSE_TIMEOUT, Duration::from_millis(250))
+};
 /// How long a client's home node must be healthy before the client returns to it.
 const RETURN_DELAY: Duration = Duration::from_secs(2);
 
@@ -74,6 +74,40 @@ impl Lab {
         client == LOGGER && self.is_logger_off
     }
 
+    fn on_event(&mut self, client: usize, mqtt: &mut WorkloadClient, event: &ClientEvent) {
+        let placement = &mut self.clients[client];
+        match event {
+            ClientEvent::Connecting => placement.node = mqtt.node,
+            // The logger subscribes on every connection, because its session may be new.
+            ClientEvent::Connected { .. } if client == LOGGER => {
+                mqtt.subscribe(vec!["lab/#".to_owned()], QoS::AtLeastOnce);
+            }
+            ClientEvent::Connected { .. } => placement.is_connected = true,
+            ClientEvent::Subscribed => {
+                placement.is_connected = true;
+                self.ledger.disturb(Instant::now());
+            }
+            ClientEvent::Acknowledged { .. } => self.ledger.acknowledge(client),
+            ClientEvent::Message(message) => self.log(message),
+            // Failures are the subject of the demonstration. The page shows that the client is connecting.
+            ClientEvent::ConnectFailed(_) | ClientEvent::Disconnected(_) => placement.is_connected = false,
+            ClientEvent::Timer => {}
+        }
+    }
+
+    /// Queues a sensor's probe, or its readings from `next_reading` on.
+    fn publish(&self, client: usize, mqtt: &mut WorkloadClient, next_reading: &mut u64) {
+        let Some(name) = SENSORS.get(client) else { return };
+        let message = |payload: String| Publish::new(format!("lab/{name}"), payload);
+        if !self.has_probe_arrived[client] {
+            mqtt.publish(message(String::new()));
+        }
+        while *next_reading < self.ledger.unacknowledged(client).end && mqtt.has_room(IN_FLIGHT_MAX) {
+            mqtt.publish(Publish { qos: QoS::AtLeastOnce, ..message(next_reading.to_string()) });
+            *next_reading += 1;
+        }
+    }
+
     /// Records a message that the logger has received. Messages of other publishers are ignored.
     fn log(&mut self, publish: &Publish) {
         let name = publish.topic.strip_prefix("lab/");
@@ -90,126 +124,38 @@ fn home_of(client: usize) -> usize {
 }
 
 /// Runs the client with this index until its task is aborted. `addresses` are those of the nodes.
-pub(super) async fn run(lab: Rc<RefCell<Lab>>, client: usize, addresses: [SocketAddr; NODES]) {
-    let mut publisher = Publisher::default();
+pub(super) async fn run(lab: Rc<RefCell<Lab>>, client: usize, addresses: Vec<SocketAddr>) {
+    let (name, home) = (lab.borrow().clients[client].name, home_of(client));
+    let connect =
+        Connect { clean_start: client != LOGGER, keep_alive_s: 60, ..Connect::new(Version::V3, name) };
+    let mut mqtt =
+        WorkloadClient::new(connect, addresses.into_iter().map(Endpoint::from).collect(), home, TIMING);
+    mqtt.failover_step = 1;
+    let (mut next_reading, mut ping_at, mut return_at) = (0, Instant::now(), Instant::now());
     loop {
-        while lab.borrow().is_off(client) {
+        let event = mqtt.next_event(Some((Instant::now() + POLL_INTERVAL).into())).await;
+        lab.borrow_mut().on_event(client, &mut mqtt, &event);
+        while matches!(event, ClientEvent::Connecting) && lab.borrow().is_off(client) {
             sleep(POLL_INTERVAL).await;
         }
-        let node = lab.borrow().clients[client].node;
-        let result = use_node(&lab, client, addresses[node], &mut publisher).await;
-        lab.borrow_mut().clients[client].is_connected = false;
-        let next = match result {
-            Ok(()) if lab.borrow().is_off(client) => node,
-            Ok(()) => home_of(client),
-            // Failures are the subject of the demonstration. The page shows that the client is connecting.
-            Err(_) => {
-                sleep(RETRY_DELAY).await;
-                (node + 1) % NODES
-            }
-        };
-        lab.borrow_mut().clients[client].node = next;
-    }
-}
-
-/// Uses one connection until it fails, the client is switched off, or the client returns to its home node.
-async fn use_node(
-    lab: &RefCell<Lab>,
-    client: usize,
-    address: SocketAddr,
-    publisher: &mut Publisher,
-) -> io::Result<()> {
-    let Placement { name, node, .. } = lab.borrow().clients[client];
-    let connect = Connect { clean_start: client != LOGGER, ..Connect::new(Version::V3, name) };
-    let (dialer, address) = (Dialer::default(), Address::Number(address));
-    let opened = timeout(RESPONSE_TIMEOUT, Connection::open(&dialer, &address, connect)).await?;
-    let (connection, now) = (opened.map_err(io::Error::other)?, Instant::now());
-    let mut session = Session { client, connection, publisher, pinged_at: now, received_at: now };
-    let mut return_at = Instant::now() + RETURN_DELAY;
-    loop {
-        let received = timeout(POLL_INTERVAL, session.connection.receive()).await;
-        let lab = &mut *lab.borrow_mut();
-        match received {
-            Ok(packet) => session.on_packet(&packet.map_err(io::Error::other)?, lab)?,
-            Err(elapsed) if session.received_at.elapsed() > RESPONSE_TIMEOUT => return Err(elapsed.into()),
-            Err(_) => {}
-        }
-        let (home, is_connected) = (home_of(client), lab.clients[client].is_connected);
-        if node == home || !lab.is_healthy[home] || !is_connected {
+        let (is_off, is_connected) = (lab.borrow().is_off(client), lab.borrow().clients[client].is_connected);
+        if mqtt.node == home || !lab.borrow().is_healthy[home] || !is_connected {
             return_at = Instant::now() + RETURN_DELAY;
         }
-        if lab.is_off(client) || Instant::now() >= return_at {
-            if session.publisher.is_idle() {
-                lab.clients[client].is_connected = false;
-                break;
+        if is_off || Instant::now() >= return_at {
+            if mqtt.is_idle() {
+                lab.borrow_mut().clients[client].is_connected = false;
+                // The client leaves this node, even if the connection has just failed.
+                let _ = mqtt.disconnect().await;
+                mqtt.node = if is_off { mqtt.node } else { home };
             }
         } else if is_connected {
-            session.queue_packets(lab);
-        }
-    }
-    // The client leaves this node, even if the node does not close the connection.
-    let _ = timeout(RESPONSE_TIMEOUT, session.connection.close()).await;
-    Ok(())
-}
-
-/// The protocol state of a client on one connection.
-struct Session<'a> {
-    client: usize,
-    connection: Connection,
-    publisher: &'a mut Publisher,
-    pinged_at: Instant,
-    received_at: Instant,
-}
-
-impl Session<'_> {
-    fn on_packet(&mut self, packet: &Packet, lab: &mut Lab) -> io::Result<()> {
-        let client = self.client;
-        self.received_at = Instant::now();
-        match packet {
-            // The logger subscribes on every connection, because its session may be new.
-            Packet::ConnAck(ack) if !ack.reason.is_error() => match client {
-                LOGGER => {
-                    let options =
-                        SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
-                    self.connection.queue_subscribe(&["lab/#"], options);
-                }
-                _ => {
-                    lab.clients[client].is_connected = true;
-                    self.publisher.resend(false).for_each(|packet| self.connection.queue(&packet));
-                }
-            },
-            Packet::SubAck(ack) if !ack.reasons.iter().any(|reason| reason.is_error()) => {
-                lab.clients[client].is_connected = true;
-                lab.ledger.disturb(Instant::now());
+            lab.borrow().publish(client, &mut mqtt, &mut next_reading);
+            // A PINGRESP would hide that the node acknowledges no readings.
+            if mqtt.is_idle() && Instant::now() >= ping_at {
+                ping_at = Instant::now() + PING_INTERVAL;
+                mqtt.ping();
             }
-            Packet::PubAck(_) => {
-                self.publisher.acknowledge(packet)?;
-                lab.ledger.acknowledge(client);
-            }
-            Packet::Publish(publish) => lab.log(publish),
-            Packet::PingResp => {}
-            _ => return Err(io::ErrorKind::InvalidData.into()),
-        }
-        Ok(())
-    }
-
-    /// Queues a sensor's probe or new readings, and pings.
-    fn queue_packets(&mut self, lab: &Lab) {
-        if let Some(name) = SENSORS.get(self.client) {
-            let publish = |payload: String| Publish::new(format!("lab/{name}"), payload);
-            if !lab.has_probe_arrived[self.client] {
-                self.connection.queue(&Packet::Publish(publish(String::new())));
-            }
-            let taken = lab.ledger.unacknowledged(self.client).end;
-            while self.publisher.published() < taken && self.publisher.has_room(IN_FLIGHT_MAX) {
-                let reading = publish(self.publisher.published().to_string());
-                self.connection.queue(&self.publisher.publish(Publish { qos: QoS::AtLeastOnce, ..reading }));
-            }
-        }
-        // A PINGRESP would hide that the node acknowledges no readings.
-        if self.publisher.is_idle() && self.pinged_at.max(self.received_at).elapsed() >= PING_INTERVAL {
-            self.pinged_at = Instant::now();
-            self.connection.queue(&Packet::PingReq);
         }
     }
 }

@@ -8,6 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use quorate_common::config::ArchitectureOption;
 use quorate_node::transport::{Net as _, TokioNet};
+use quorate_process::loopback::free_address;
 use quorate_process::{Cluster, Node, Signal, Stage, StatusLine, cluster_table, describe_exit};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -19,7 +20,6 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-use tokio::net::TcpSocket;
 use tokio::task::{JoinHandle, spawn_local};
 
 /// The time span of the page's chart.
@@ -31,8 +31,7 @@ pub(super) struct Side {
     nodes: Cluster,
     states: [NodeState; NODES],
     /// The nodes' addresses for clients.
-    addresses: [SocketAddr; NODES],
-    _ports: ReservedPorts,
+    addresses: Vec<SocketAddr>,
     relays: Relays,
     lab: Rc<RefCell<Lab>>,
     client_tasks: Vec<JoinHandle<()>>,
@@ -50,8 +49,8 @@ impl Side {
     ) -> io::Result<Self> {
         let ids: Vec<NodeId> = (1..).map(NodeId).take(NODES).collect();
         let relays = Relays::between(&ids, &Rng::from_seed(0));
-        let mut ports = ReservedPorts::default();
-        let (addresses, peer_addresses) = (ports.reserve()?, ports.reserve()?);
+        let free_addresses = || (0..NODES).map(|_| free_address()).collect::<io::Result<Vec<_>>>();
+        let (addresses, peer_addresses) = (free_addresses()?, free_addresses()?);
         let mut nodes = Cluster::new(program, directory)?;
         // These limits bound the disk usage. Only the queues for lost nodes and abandoned sessions can fill
         // up, because the sensors stop earlier.
@@ -62,7 +61,7 @@ impl Side {
         );
         for (index, from) in ids.iter().enumerate() {
             let mut members = Vec::new();
-            for (to, mut address) in ids.iter().zip(peer_addresses) {
+            for (to, mut address) in ids.iter().zip(peer_addresses.iter().copied()) {
                 if to != from {
                     let listener = TokioNet.bind(ANY_PORT).await?;
                     let target = std::mem::replace(&mut address, listener.local_addr()?);
@@ -79,7 +78,6 @@ impl Side {
             nodes,
             states: Default::default(),
             addresses,
-            _ports: ports,
             relays,
             lab: Rc::new(RefCell::new(Lab::new())),
             client_tasks: Vec::new(),
@@ -108,7 +106,7 @@ impl Side {
             lab.ledger.disturb(Instant::now());
         }
         if self.client_tasks.is_empty() && is_ready {
-            let start = |client| spawn_local(clients::run(self.lab.clone(), client, self.addresses));
+            let start = |client| spawn_local(clients::run(self.lab.clone(), client, self.addresses.clone()));
             self.client_tasks = (0..=LOGGER).map(start).collect();
         }
         Ok(())
@@ -221,25 +219,4 @@ impl NodeState {
 
 fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
-}
-
-/// Bound sockets that never listen. They keep the kernel from giving a node's ports to another program
-/// while the node is down.
-#[derive(Default)]
-struct ReservedPorts(Vec<TcpSocket>);
-
-impl ReservedPorts {
-    /// Finds a free address for each node.
-    fn reserve(&mut self) -> io::Result<[SocketAddr; NODES]> {
-        let mut addresses = [ANY_PORT; NODES];
-        for address in &mut addresses {
-            let socket = TcpSocket::new_v4()?;
-            socket.set_reuseaddr(true)?;
-            socket.bind(ANY_PORT)?;
-            *address = socket.local_addr()?;
-            // Only Linux lets the node bind the same address meanwhile.
-            self.0.extend(cfg!(target_os = "linux").then_some(socket));
-        }
-        Ok(addresses)
-    }
 }

@@ -11,8 +11,6 @@ mod capabilities;
 mod clients;
 pub mod conformance;
 mod emulation;
-#[cfg(not(madsim))]
-pub mod loopback;
 #[cfg(madsim)]
 mod madsim;
 #[cfg(not(madsim))]

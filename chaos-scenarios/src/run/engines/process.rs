@@ -25,7 +25,6 @@ pub(super) use files::{check_file_with, check_scenario};
 
 use super::clients::connect_client;
 use super::emulation::Emulation;
-use super::loopback::{self, free_net};
 use super::measurement::{Measured, Measurement};
 use super::run_context::{RunContext, SharedRunContext};
 use super::tls::{Certificates, EncryptedNet, is_encrypted};
@@ -35,12 +34,13 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use measure::Quotas;
-use nodes::{ProcessNode, ProcessNodes};
+use nodes::{ProcessNode, ProcessNodeState, ProcessNodes};
 use operator::Operator;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use quorate_node::transport::{Net, TokioNet};
-use quorate_process::WallClock;
+use quorate_process::loopback::free_net;
+use quorate_process::{Cluster, WallClock};
 use relay::Relays;
 use sim::Outcome;
 use sim::conductor::Cue;
@@ -161,8 +161,8 @@ fn perform_with(
         let folder = tempfile::Builder::new().prefix("quorate-chaos-").tempdir()?;
         let mut participants = set_up(&run_context, scenario, options, measurement, folder.path()).await?;
         let ended = drive(&run_context, scenario, &mut participants, &begun, start, options.watch).await;
-        participants.processes.end().await;
-        Ok::<_, io::Error>(ended?.or_else(|| participants.processes.finding()))
+        participants.processes.end().await?;
+        Ok::<_, io::Error>(ended?.or(participants.processes.finding.take()))
     });
     drop(runtime);
     RunContext::finish_measured(
@@ -192,8 +192,7 @@ async fn set_up(
     folder: &Path,
 ) -> io::Result<Participants> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
-    loopback::check_available()?;
-    let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"));
+    let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"))?;
     let relays = Relays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
     if measurement.is_some() {
         // The context must have no other owner when the run ends.
@@ -206,6 +205,7 @@ async fn set_up(
     let certificates = (measurement.is_none() && is_encrypted(scenario.seed))
         .then(|| Certificates::make(&certs, setup::all_hosts(net, &nodes)))
         .transpose()?;
+    let mut cluster = Cluster::new(&options.quorate, folder)?;
     let (mut process_nodes, mut founders) = (Vec::new(), Vec::new());
     for spec in &scenario.topology.nodes {
         let node = spec.node;
@@ -232,16 +232,19 @@ async fn set_up(
         }
         let is_wall_jump =
             |kind: &FaultKind| matches!(kind, FaultKind::WallJump { node: target, .. } if *target == node);
-        let wall = scenario.faults.iter().any(|fault| is_wall_jump(&fault.kind));
-        let wall = wall.then(|| WallClock::new(folder.join(format!("{node}.wall")))).transpose()?;
-        process_nodes.push(ProcessNode::new(spec, path, volume, may_fail, config.cluster.is_none(), wall));
+        let real = cluster.add_configured(path, volume.data());
+        real.name = format!("node {node}");
+        let has_clock = scenario.faults.iter().any(|fault| is_wall_jump(&fault.kind));
+        let wall = has_clock.then(|| real.add_clock()).transpose()?;
+        let (is_alone, state) = (config.cluster.is_none(), ProcessNodeState::default());
+        process_nodes.push(ProcessNode { spec: spec.clone(), volume, may_fail, is_alone, wall, state });
         for to in nodes.iter().copied().filter(|to| *to != node) {
             let listener = TokioNet.bind(setup::relay_address(net, node, to)).await?;
             relays.open(node, to, listener, setup::members_address(net, to));
         }
     }
     let operator = Rc::new(Operator::new(options.quorate.clone(), founders));
-    let processes = ProcessNodes::new(run_context.clone(), options.quorate.clone(), process_nodes, scenario);
+    let processes = ProcessNodes::new(run_context.clone(), cluster, process_nodes, scenario);
     // Clients never listen, so the peer port is irrelevant.
     let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
     Ok(Participants {
@@ -278,12 +281,14 @@ async fn drive(
     let is_balanced = || Instant::ZERO + started.elapsed() >= start || run_context.has_leaders(&leaders);
     loop {
         let stopped = poll_fn(|context| {
-            match signals.as_mut().map_or(Poll::Pending, |signals| signals.poll_next(context)) {
+            let woken = match signals.as_mut().map_or(Poll::Pending, |signals| signals.poll_next(context)) {
                 Poll::Ready(name) => Poll::Ready(Some(name)),
                 Poll::Pending => ticker.poll_tick(context).map(|_| None),
-            }
+            };
+            processes.poll_events(context)?;
+            woken.map(Ok::<_, io::Error>)
         });
-        if let Some(name) = stopped.await {
+        if let Some(name) = stopped.await? {
             return Ok(Some(format!("the run was interrupted by {name}")));
         }
         if begun.get().is_some() {
@@ -324,7 +329,7 @@ async fn drive(
         relays.set(|from, to| (run_context.peer_weather(from, to), run_context.packet_loss(from, to)));
         processes.tick()?;
         quotas.apply(run_context.now(), processes)?;
-        if let Some(finding) = processes.finding() {
+        if let Some(finding) = processes.finding.take() {
             return Ok(Some(finding));
         }
     }

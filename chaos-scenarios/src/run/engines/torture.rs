@@ -15,7 +15,6 @@ pub use recipe::Recipe;
 
 use super::clients::connect_client;
 use super::emulation::Emulation;
-use super::loopback::{self, free_net};
 use super::measurement::{Measured, Measurement};
 use super::run_context::{RunContext, SharedRunContext};
 use crate::check::trial::Trial;
@@ -30,6 +29,7 @@ use portable::Capabilities;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::signals::StopSignals;
 use quorate_node::transport::TokioNet;
+use quorate_process::loopback::free_net;
 use recipe::Placeholders;
 use sim::Outcome;
 use sim::conductor::Cue;
@@ -191,8 +191,7 @@ async fn drive(
     begun: &Cell<Option<std::time::Instant>>,
 ) -> io::Result<Option<String>> {
     let mut signals = StopSignals::install()?;
-    loopback::check_available()?;
-    let net = free_net(recipe.nodes);
+    let net = free_net(recipe.nodes)?;
     let mut hosts = Vec::new();
     for node in 1..=recipe.nodes {
         let dir = folder.join(node.to_string());

@@ -3,11 +3,12 @@
 use super::socket;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::join;
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Body as _, Bytes, Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue, TE};
-use hyper::{Method, Request, StatusCode, Uri};
+use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use quorate_common::text_file;
 use quorate_node::transport::Stream;
@@ -404,6 +405,24 @@ impl Connection {
     fn is_fresh(&self) -> bool {
         self.opened.elapsed() < REUSE_AGE_MAX && self.used.elapsed() < REUSE_IDLE_MAX
     }
+}
+
+/// Sends one `request` on an open `stream`, and reads the whole response. The tests and the simulated
+/// operator need their own headers and sockets. The caller limits the time.
+///
+/// # Errors
+/// If the connection fails, or the response is malformed or too large.
+pub async fn send_once(
+    stream: impl Stream,
+    request: Request<Bytes>,
+) -> Result<(HeaderMap, Response), HttpError> {
+    let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(HttpError::Protocol)?;
+    let exchange = async move {
+        let response = sender.send_request(request.map(Full::new)).await.map_err(HttpError::Protocol)?;
+        Ok((response.headers().clone(), read_body(response).await?))
+    };
+    // The driver ends when `sender` is dropped. Its error also fails the request in progress.
+    join(driver, exchange).await.1
 }
 
 async fn read_body(response: hyper::Response<Incoming>) -> Result<Response, HttpError> {

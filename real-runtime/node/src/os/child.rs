@@ -5,15 +5,20 @@ use std::future::Future as _;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
-use std::process::ExitStatus;
+use std::process::{Command, ExitStatus};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader, Lines};
-use tokio::process::{ChildStderr, ChildStdout, Command};
+use tokio::process::{ChildStderr, ChildStdout};
 use tokio::sync::oneshot;
 
 /// A running node. Dropping this value kills the process.
 pub struct Child {
     process: Process,
+    events: ChildEvents,
+}
+
+/// The output and the exit of a [`Process`] with piped output.
+pub struct ChildEvents {
     stdout: Option<Lines<BufReader<ChildStdout>>>,
     stderr: Option<Lines<BufReader<ChildStderr>>>,
     /// Resolves when the process exits. It is created once the output has ended.
@@ -37,24 +42,8 @@ impl Child {
     /// # Errors
     /// If the process cannot be spawned.
     pub fn start(program: &Path, config: &Path) -> io::Result<Self> {
-        Child::start_with(Command::new(program), config)
-    }
-
-    /// Like [`Child::start`], but takes a prepared `command`, which may run the binary through a
-    /// wrapper.
-    ///
-    /// # Errors
-    /// If the process cannot be spawned.
-    pub fn start_with(command: Command, config: &Path) -> io::Result<Self> {
-        let mut process = Process::spawn(&mut serve(command.into_std(), config))?;
-        let stdout = process.take_stdout().map(ChildStdout::from_std).transpose()?;
-        let stderr = process.take_stderr().map(ChildStderr::from_std).transpose()?;
-        Ok(Child {
-            stdout: stdout.map(|pipe| BufReader::new(pipe).lines()),
-            stderr: stderr.map(|pipe| BufReader::new(pipe).lines()),
-            exited: None,
-            process,
-        })
+        let mut process = Process::spawn(&mut serve(Command::new(program), config))?;
+        Ok(Child { events: ChildEvents::of(&mut process)?, process })
     }
 
     /// The process ID.
@@ -70,14 +59,6 @@ impl Child {
         self.process.signal(Signal::TERM)
     }
 
-    /// Suspends the process with SIGSTOP if `on`, and resumes it with SIGCONT otherwise.
-    ///
-    /// # Errors
-    /// If the signal cannot be sent.
-    pub fn pause(&self, on: bool) -> io::Result<()> {
-        self.process.signal(if on { Signal::STOP } else { Signal::CONT })
-    }
-
     /// Sends SIGKILL.
     ///
     /// # Errors
@@ -86,9 +67,30 @@ impl Child {
         self.process.signal(Signal::KILL)
     }
 
-    /// Polls for the next output line or the exit. Must not be called again after
-    /// [`ChildEvent::Ended`].
+    /// See [`ChildEvents::poll`].
     pub fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<ChildEvent> {
+        self.events.poll(&mut self.process, context)
+    }
+}
+
+impl ChildEvents {
+    /// Takes the pipes of `process`.
+    ///
+    /// # Errors
+    /// If the runtime cannot register them.
+    pub fn of(process: &mut Process) -> io::Result<Self> {
+        let stdout = process.take_stdout().map(ChildStdout::from_std).transpose()?;
+        let stderr = process.take_stderr().map(ChildStderr::from_std).transpose()?;
+        Ok(ChildEvents {
+            stdout: stdout.map(|pipe| BufReader::new(pipe).lines()),
+            stderr: stderr.map(|pipe| BufReader::new(pipe).lines()),
+            exited: None,
+        })
+    }
+
+    /// Polls for the next output line or the exit of `process`. Must not be called again after
+    /// [`ChildEvent::Ended`].
+    pub fn poll(&mut self, process: &mut Process, context: &mut Context<'_>) -> Poll<ChildEvent> {
         if let Poll::Ready(line) = poll_line(&mut self.stdout, context) {
             return Poll::Ready(ChildEvent::Said(line));
         }
@@ -98,15 +100,19 @@ impl Child {
         if self.stdout.is_some() || self.stderr.is_some() {
             return Poll::Pending;
         }
-        Poll::Ready(ChildEvent::Ended(match ready!(self.poll_exit(context)) {
+        Poll::Ready(ChildEvent::Ended(match ready!(self.poll_exit(process, context)) {
             Ok(status) => describe_exit(status),
             Err(error) => format!("with an unknown status: {error}"),
         }))
     }
 
-    fn poll_exit(&mut self, context: &mut Context<'_>) -> Poll<io::Result<ExitStatus>> {
+    fn poll_exit(
+        &mut self,
+        process: &mut Process,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<ExitStatus>> {
         loop {
-            if let Some(status) = self.process.try_wait()? {
+            if let Some(status) = process.try_wait()? {
                 return Poll::Ready(Ok(status));
             }
             if let Some(exited) = &mut self.exited
@@ -115,7 +121,7 @@ impl Child {
                 return Poll::Pending;
             }
             let (sender, exited) = oneshot::channel();
-            self.process.notify_on_exit(move || drop(sender))?;
+            process.notify_on_exit(move || drop(sender))?;
             self.exited = Some(exited);
         }
     }

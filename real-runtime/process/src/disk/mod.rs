@@ -16,7 +16,7 @@ mod fuse;
 
 pub use device::{DiskModel, DiskUsage};
 
-use crate::process::{Process, failed};
+use crate::process::{Process, failed, succeed};
 use device::Device;
 use std::fs::{self, File};
 use std::io;
@@ -50,7 +50,7 @@ impl Disk {
         File::create_new(dir.join(DEVICE_FILE))?;
         File::create_new(dir.join(IMAGE_FILE))?.set_len(CAPACITY_BYTES)?;
         let options = "-q -b 4096 -E lazy_itable_init=1,lazy_journal_init=1,nodiscard";
-        run(command("mkfs.ext4", options).arg(dir.join(IMAGE_FILE)))?;
+        succeed(command("mkfs.ext4", options).arg(dir.join(IMAGE_FILE)))?;
         Disk::mount(dir, mount_point, model)
     }
 
@@ -64,7 +64,7 @@ impl Disk {
         let file = dir.join(DEVICE_FILE);
         let options = "--internal-only --no-canonicalize --types fuse \
                        --options fd=0,rootmode=100600,user_id=0,group_id=0 quorate-disk";
-        run(command("mount", options).arg(&file).stdin(channel.try_clone()?))?;
+        succeed(command("mount", options).arg(&file).stdin(channel.try_clone()?))?;
         let served = device.clone();
         thread::spawn(move || {
             if let Err(error) = fuse::serve(channel, &served) {
@@ -72,10 +72,11 @@ impl Disk {
             }
         });
         // Without `noinit_itable`, the kernel would zero the inode tables in the background.
-        let mounted =
-            run(command("mount", "--types ext4 --options loop,noinit_itable").arg(&file).arg(mount_point));
+        let mounted = succeed(
+            command("mount", "--types ext4 --options loop,noinit_itable").arg(&file).arg(mount_point),
+        );
         // The loop device keeps the file open. Unmounting ext4 releases both, and ends the thread.
-        mounted.and(run(command("umount", "--lazy").arg(&file)))?;
+        mounted.and(succeed(command("umount", "--lazy").arg(&file)))?;
         let mut unmount = command("sh", "-c");
         unmount.arg("read -r _; exec umount --lazy \"$0\"").arg(mount_point);
         let unmounter = Process::spawn(unmount.stdin(Stdio::piped()).process_group(0))?;
@@ -119,13 +120,4 @@ fn command(program: &str, arguments: &str) -> Command {
     let mut command = Command::new(program);
     command.args(arguments.split_whitespace());
     command
-}
-
-fn run(command: &mut Command) -> io::Result<()> {
-    let problem = match command.output() {
-        Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).trim_end().to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Err(failed(&format!("run {command:?}"), problem))
 }

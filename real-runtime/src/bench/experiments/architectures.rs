@@ -2,8 +2,8 @@
 //! to one node and subscribers to another.
 
 use super::brokers::Brokers;
-use super::fixed_load::Case;
-use super::{MIB, Options, cluster, failed};
+use super::fixed_load::{Case, prepare_load};
+use super::{MIB, Options, failed};
 use broker_core::codec::QoS;
 use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
@@ -38,7 +38,8 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
         for (index, case) in CASES.into_iter().enumerate() {
             for (name, architecture, cost) in &mut costs {
                 eprintln!("round {}: {}, {name}", round + 1, case.name());
-                let nodes = cluster::start(*architecture)?;
+                let count = if *architecture == ArchitectureOption::Centralized { 1 } else { 3 };
+                let nodes = Brokers::start_architecture(name, count, "")?;
                 let measured = runtime.block_on(measure(&nodes, case, options.deliveries));
                 let (cpu_us, resident) =
                     measured.map_err(|error| failed(&format!("run {} on {name}", case.name()), error))?;
@@ -53,8 +54,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 /// Returns the CPU time of all nodes per delivery in microseconds, and the memory of the largest
 /// node.
 async fn measure(nodes: &Brokers, case: Case, deliveries: u64) -> Result<(f64, f64), Failure> {
-    let load =
-        cluster::prepare_load(nodes, case).await.map_err(|error| failed("connect the clients", error))?;
+    let load = prepare_load(nodes, case).await.map_err(|error| failed("connect the clients", error))?;
     let processes = nodes.pids();
     let meter = Meter::start(&processes)?;
     let delivered = load.run(deliveries).await.map_err(|error| failed("deliver all messages", error))?;

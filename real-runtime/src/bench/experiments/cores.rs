@@ -41,7 +41,7 @@ pub(super) fn run(options: &Options) -> Result<String, Failure> {
     for round in 1..=options.rounds {
         for (name, io_threads, rounds) in &mut nodes {
             eprintln!("round {round}: {name}");
-            rounds.push(measure(&start(*io_threads)?)?);
+            rounds.push(measure(&Brokers::start_nodes(1, &format!("net.io_threads_max = {io_threads}"))?)?);
         }
     }
     let mut out = format!(
@@ -58,10 +58,6 @@ pub(super) fn run(options: &Options) -> Result<String, Failure> {
         out += &row(name, (0..TITLES.len()).map(cell));
     }
     Ok(out)
-}
-
-fn start(io_threads: u8) -> Result<Brokers, Failure> {
-    Brokers::quorate(None)?.start_nodes(1, &format!("net.io_threads_max = {io_threads}"))
 }
 
 /// Runs one round. Returns one value per column of [`TITLES`].

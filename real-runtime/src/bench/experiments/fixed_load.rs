@@ -4,6 +4,7 @@
 //! call counts comparable. It is a closed loop with a bounded number of outstanding deliveries, so no
 //! broker needs to drop messages.
 
+use super::brokers::{Brokers, connect_when_ready};
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use broker_core::ids::PacketId;
@@ -19,6 +20,9 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+/// Timeout for subscriptions to propagate between the nodes.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum number of outstanding deliveries per subscriber.
 const OUTSTANDING_MAX: u64 = 400;
 /// The number of messages that a publisher sends per write.
@@ -268,4 +272,38 @@ async fn publish(
             packets.drain(..).filter(|packet| matches!(packet, Packet::PubAck(_))).count() as u64;
     }
     Ok(client)
+}
+
+/// Connects the publishers of `case` to the first node and its subscribers to the last, and waits
+/// until the subscriptions are in effect.
+pub(super) async fn prepare_load(nodes: &Brokers, case: Case) -> io::Result<Load> {
+    let first = nodes.endpoint();
+    let last = &nodes.endpoints[nodes.len() - 1];
+    drop(connect_when_ready(first).await?);
+    drop(connect_when_ready(last).await?);
+    let load = Load::prepare(first, last, case).await?;
+    wait_for_propagation(first, last).await?;
+    Ok(load)
+}
+
+/// Waits until a message published at `first` reaches a new subscriber at `last`. By then, the
+/// earlier subscriptions have propagated too.
+async fn wait_for_propagation(first: &Endpoint, last: &Endpoint) -> io::Result<()> {
+    let mut subscriber = BenchClient::connect(last, "probe-subscriber".to_owned(), true).await?;
+    subscriber.subscribe("ready", QoS::AtMostOnce).await?;
+    let mut publisher = BenchClient::connect(first, "probe-publisher".to_owned(), true).await?;
+    let mut packets = Vec::new();
+    let attempts = async {
+        while packets.is_empty() {
+            publisher.queue(&Packet::Publish(Publish::new("ready", "")));
+            publisher.send().await?;
+            if let Ok(received) = timeout(PROBE_INTERVAL, subscriber.receive(&mut packets)).await {
+                received?;
+            }
+        }
+        Ok(())
+    };
+    timeout(PROPAGATION_TIMEOUT, attempts)
+        .await
+        .map_err(|_| io::Error::other("timed out waiting for a message to pass between the nodes"))?
 }

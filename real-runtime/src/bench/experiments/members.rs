@@ -2,10 +2,9 @@
 //! one subscriber with a clean session, and no retained messages or persistent sessions.
 
 use super::brokers::{Brokers, disk_usage};
-use super::fixed_load::Case;
-use super::{MIB, Options, cluster, failed};
+use super::fixed_load::{Case, prepare_load};
+use super::{MIB, Options, failed};
 use broker_core::codec::QoS;
-use quorate_common::config::ArchitectureOption;
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::{host_description, peak, resident};
 use quorate_loadgen::report::markdown::{header, row};
@@ -37,7 +36,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
         CASE.name()
     );
     out += &header("messages", ["resident memory, MiB", "peak resident memory, MiB", "peak disk usage, MiB"]);
-    let nodes = cluster::start(ArchitectureOption::Ownership)?;
+    let nodes = Brokers::start_nodes(3, "")?;
 
     let mut messages = 0;
     for round in 0..*rounds {
@@ -56,7 +55,7 @@ pub(super) fn run(options: &Options, runtime: &LocalRuntime) -> Result<String, F
 /// Publishes at the first node and subscribes at the last. Returns the number of deliveries, and
 /// the peak disk usage of any data directory, in bytes.
 async fn load(nodes: &Brokers, deliveries: u64) -> io::Result<(u64, u64)> {
-    let load = cluster::prepare_load(nodes, CASE).await?;
+    let load = prepare_load(nodes, CASE).await?;
     let peak_disk = Rc::new(Cell::new(0));
     let dirs = nodes.iter().map(Node::data_dir).collect();
     let sampler = tokio::task::spawn_local(sample_disk_usage(dirs, peak_disk.clone()));

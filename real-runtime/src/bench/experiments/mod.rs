@@ -6,7 +6,6 @@
 
 mod architectures;
 mod brokers;
-mod cluster;
 mod comparison;
 mod cores;
 mod export;
@@ -17,15 +16,17 @@ mod large_state;
 mod members;
 mod misuse;
 mod power_cut;
-mod prepared;
 mod retry;
 mod strace;
 mod timed;
 mod year;
 
 use quorate_common::error::Failure;
+use quorate_common::secret::new_secret;
+use quorate_loadgen::progress::Progress;
 use quorate_loadgen::report::markdown;
 use quorate_loadgen::{local_runtime, raise_file_limit};
+use quorate_node::auth::Passwords;
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -200,6 +201,20 @@ pub(crate) fn run(options: &Options) -> Result<(), Failure> {
     }?;
     writeln!(io::stdout(), "{text}").map_err(|error| failed("write to standard output", error))?;
     options.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))
+}
+
+/// Runs `work`, and fails if a stop signal arrives first.
+async fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let mut progress = Progress::new().map_err(|error| failed("install the signal handlers", error))?;
+    progress.unless_stopped(work).await.ok_or_else(|| Failure::run("interrupted"))?
+}
+
+/// A random password and its hash.
+fn new_password() -> Result<(String, String), Failure> {
+    let password = new_secret().map_err(|error| failed("generate a password", error))?;
+    let hash =
+        Passwords::hash(password.as_bytes(), false).map_err(|error| failed("hash a password", error))?;
+    Ok((password, hash))
 }
 
 /// Builds the error "cannot `action`: `error`".

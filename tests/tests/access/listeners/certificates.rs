@@ -2,7 +2,7 @@
 
 use super::{ACCEPTED, ALICE, BAD_LOGIN, LAMP, NOT_AUTHORIZED, PASSWORDS, dir_with_users, start};
 use tests::tls::{client_config, encrypt, encrypt_with};
-use tests::{Client, ConnectExt as _, Workdir, dial, free_address, http, return_code, v3};
+use tests::{Client, ConnectExt as _, Workdir, free_address, http, return_code, v3};
 
 const SERVER: &str = "certificate = 'certs/broker.crt'\nkey = 'certs/broker.key'\n";
 
@@ -117,7 +117,7 @@ fn every_server_certificate_is_served_and_monitored() {
         );
     }
     node.expect_log("days (public/certs/broker.crt)");
-    let metrics = http::get(dial(monitoring), "/metrics");
+    let metrics = http::get(monitoring, "/metrics");
     for file in ["certs/broker.crt", "public/certs/broker.crt"] {
         assert!(metrics.contains(&format!("file=\"{file}\"")), "{metrics}");
     }

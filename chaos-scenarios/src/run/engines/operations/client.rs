@@ -1,4 +1,4 @@
-//! Minimal MQTT 5.0 and HTTP clients on the simulated network.
+//! MQTT 5.0 connections and HTTP requests on the simulated network.
 
 use super::files::{self, ADMIN_TOKEN};
 use super::model::Files;
@@ -8,6 +8,9 @@ use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish, SubscriptionOptions};
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
+use hyper::Request;
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_TYPE, HOST};
+use quorate_admin::admin_api::client::send_once;
 use quorate_common::config::Source;
 use quorate_node::mqtt_client::{MqttClient, subscribe_packet};
 use quorate_node::production::ProductionNet;
@@ -16,13 +19,11 @@ use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{SecureNet, TokioNet};
 use serde_json::Value;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 pub(super) const RESPONSE_MS: u64 = 4_000;
 /// Longer than a node works on a request, so that an abandoned request has no later effect.
 const HTTP_MS: u64 = 45_000;
-const RESPONSE_BYTES_MAX: u64 = 16 << 20;
 
 pub(super) async fn within<T>(ms: u64, future: impl Future<Output = T>) -> Option<T> {
     timeout(Duration::from_millis(ms), future).await.ok()
@@ -47,40 +48,18 @@ pub(super) async fn http(
     media_type: &str,
     body: &[u8],
 ) -> Option<(u16, Vec<u8>)> {
-    let mut stream = dial(node, HTTP_PORT).await?;
-    let head = format!(
-        "{request} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\
-         Content-Type: application/{media_type}\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
-    let mut response = Vec::new();
-    within(HTTP_MS, stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)).await?.ok()?;
-    let mut headers = [httparse::EMPTY_HEADER; 32];
-    let mut parsed = httparse::Response::new(&mut headers);
-    let httparse::Status::Complete(length) = parsed.parse(&response).ok()? else { return None };
-    let is_chunked =
-        parsed.headers.iter().any(|header| header.name.eq_ignore_ascii_case("transfer-encoding"));
-    Some((
-        parsed.code?,
-        if is_chunked { join_chunks(&response[length..])? } else { response[length..].to_vec() },
-    ))
-}
-
-/// Decodes a chunked body. `None` if it is cut off.
-fn join_chunks(mut rest: &[u8]) -> Option<Vec<u8>> {
-    let mut body = Vec::new();
-    loop {
-        let httparse::Status::Complete((start, size)) = httparse::parse_chunk_size(rest).ok()? else {
-            return None;
-        };
-        if size == 0 {
-            return Some(body);
-        }
-        let end = start + usize::try_from(size).ok()?;
-        body.extend_from_slice(rest.get(start..end)?);
-        rest = rest.get(end + "\r\n".len()..)?;
-    }
+    let (method, path) = request.split_once(' ').expect("the request has a method");
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header(HOST, "node")
+        .header(CONNECTION, "close")
+        .header(AUTHORIZATION, format!("Bearer {token}"))
+        .header(CONTENT_TYPE, format!("application/{media_type}"))
+        .body(body.to_vec().into())
+        .expect("the request is valid");
+    let (_, response) = within(HTTP_MS, send_once(dial(node, HTTP_PORT).await?, request)).await?.ok()?;
+    Some((response.status.as_u16(), response.body.into()))
 }
 
 /// Calls a route below `/api/v1` as the administrator.

@@ -4,12 +4,11 @@
 use super::nodes::ProcessNodes;
 use super::{ProcessOptions, files, setup};
 use crate::run::engines::emulation::Emulation;
-use crate::run::engines::loopback;
 use crate::run::engines::measurement::{Measured, Measurement};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use quorate_common::config::Config;
-use quorate_process::CpuQuota;
+use quorate_process::{CpuQuota, loopback};
 use sim::scenario::{BrokerOption, FaultKind, Scenario};
 use std::io;
 use std::net::Ipv4Addr;

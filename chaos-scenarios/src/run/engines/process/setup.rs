@@ -1,12 +1,12 @@
 //! Turns a scenario into valid configurations for real nodes.
 
-use crate::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use broker_core::ids::NodeId;
 use broker_core::{ClusterSetup, Durability, Federation};
 use quorate_common::config::{
     ArchitectureOption, ClusterOptions, Config, Discovery, DurabilityOption, LogFormat, LogLevel, LogOptions,
     MemberNames, MemberOption, NetOptions, StorageOptions,
 };
+use quorate_process::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario, Span};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -3,11 +3,12 @@
 use crate::input_file;
 use broker_core::internal::base::rng::Rng;
 use quorate_common::text_file;
+use quorate_process::succeed;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 /// The size of a file system that is to be filled; a run needs a few megabytes.
 pub(super) const DEFAULT_CAPACITY_BYTES: u64 = 32 << 20;
@@ -36,7 +37,7 @@ impl Volume {
     pub(super) fn mount(&mut self, bytes: u64) -> io::Result<()> {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={bytes}"), "quorate-chaos"]).arg(&self.folder);
-        run(&mut mount)?;
+        succeed(&mut mount)?;
         self.is_mounted = true;
         Ok(())
     }
@@ -81,21 +82,13 @@ impl Volume {
         }
         Ok(())
     }
-
-    /// Deletes all data.
-    pub(super) fn wipe(&self) -> io::Result<()> {
-        match fs::remove_dir_all(self.data()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        }
-    }
 }
 
 impl Drop for Volume {
     fn drop(&mut self) {
         if self.is_mounted {
             // Unmount lazily: a process that is about to end may still have files open there.
-            if let Err(error) = run(Command::new("umount").arg("--lazy").arg(&self.folder)) {
+            if let Err(error) = succeed(Command::new("umount").arg("--lazy").arg(&self.folder)) {
                 eprintln!("{} is still mounted: {error}", self.folder.display());
             }
         }
@@ -114,12 +107,4 @@ fn fill(ballast: &Path) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-fn run(command: &mut Command) -> io::Result<()> {
-    let output = command.stdin(Stdio::null()).output()?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned())),
-    }
 }

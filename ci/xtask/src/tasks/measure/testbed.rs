@@ -151,7 +151,7 @@ max_inflight = 1000
     pub(super) fn wait_until_serving(&mut self, hosts: &[&str]) -> Result<()> {
         let options = format!("--workload {} --rate 100 --seconds 1 --warm-up 0", self.probe_workload);
         let BenchCommand(mut bench) = self.bench(&addresses(hosts), &options)?;
-        let probe = || {
+        let probe = |_: &mut Cluster| {
             bench
                 .capture()
                 .and_then(|run| if run.status.success() { Ok(()) } else { Err(run.into_error()) })

@@ -1,8 +1,7 @@
 //! The users of the lab: a random password for each client, and the access rules.
 
 use super::roster::Client;
-use crate::experiments::failed;
-use crate::experiments::prepared::new_password;
+use crate::experiments::{failed, new_password};
 use futures_util::future::join_all;
 use quorate_common::error::Failure;
 use std::collections::BTreeMap;

@@ -6,7 +6,8 @@ use super::nodes::{HUNG_NODE, wait_until_disk_stalled, wait_until_healthy};
 use super::roster::{Client, Kind, NODES};
 use super::usage::Stopwatch;
 use super::{CATCH_UP_TIMEOUT, Lab, POLL_INTERVAL, features};
-use crate::experiments::{failed, failure, prepared};
+use crate::experiments::brokers::commands;
+use crate::experiments::{failed, failure};
 use quorate_common::error::Failure;
 use quorate_process::{Node, Signal};
 use std::time::Duration;
@@ -36,7 +37,7 @@ impl Lab {
         sleep(FAULT_DURATION).await;
         self.usage.failover = stopwatch.stop()?;
         self.catch_up().await?;
-        prepared::start(&mut self.nodes, NODES).await?;
+        self.nodes.start_stopped().await?;
         self.end_faults();
         Ok(())
     }
@@ -75,8 +76,8 @@ impl Lab {
     pub(super) async fn restart_all(&mut self) -> Result<(), Failure> {
         for node in 0..NODES {
             self.begin_fault(FaultKind::Terminate, &[node], &self.victims())?;
-            prepared::stop(&mut self.nodes[node]).await?;
-            prepared::start(&mut self.nodes, NODES).await?;
+            commands::stop(&mut self.nodes[node]).await?;
+            self.nodes.start_stopped().await?;
             self.end_faults();
         }
         Ok(())
@@ -91,7 +92,7 @@ impl Lab {
         self.nodes[..NODES].iter().try_for_each(|node| node.signal(Signal::STOP)).map_err(failure)?;
         self.nodes[..NODES].iter_mut().try_for_each(Node::kill).map_err(failure)?;
         sleep(POWER_CUT_DURATION).await;
-        prepared::start(&mut self.nodes, NODES).await?;
+        self.nodes.start_stopped().await?;
         self.end_faults();
         self.catch_up_within(CATCH_UP_TIMEOUT + LOGIN_TIME * self.context.roster.devices as u32).await
     }

@@ -3,7 +3,7 @@
 use super::clients::Context;
 use super::history::{Message, Payload};
 use super::roster::{Client, REMOTE_NODE, Topic};
-use crate::experiments::prepared::{poll, run_until_accepted};
+use crate::experiments::brokers::commands::{poll, run_until_accepted};
 use broker_core::auth::Password;
 use broker_core::codec::packet::Publish;
 use quorate_common::error::Failure;

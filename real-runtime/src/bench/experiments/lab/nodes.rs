@@ -4,11 +4,12 @@
 use super::accounts::{Accounts, RULES};
 use super::hung_disk::HungDisk;
 use super::roster::{Client, NODES, REMOTE_NODE, Workload};
-use crate::experiments::brokers::{Brokers, text};
+use crate::experiments::brokers::commands::poll;
+use crate::experiments::brokers::{Brokers, TLS_PORT};
 use crate::experiments::failure;
-use crate::experiments::prepared::{CLIENT_PORT, free_hosts, poll, prepare};
 use quorate_common::error::Failure;
-use quorate_process::Node;
+use quorate_process::loopback::free_hosts;
+use quorate_process::{Node, output_text};
 use std::net::Ipv4Addr;
 use std::process::Output;
 
@@ -21,19 +22,21 @@ const QUEUE_QOS0: &str = "\n[messages]\nqueue_qos0 = [\"lab/#\"]\n";
 /// Prepares the sites that `workload` needs, and spawns their nodes. Also returns the disk of [`HUNG_NODE`].
 pub(super) fn start(workload: Workload, accounts: &Accounts) -> Result<(Brokers, HungDisk), Failure> {
     let mut nodes = Brokers::quorate(None)?;
-    let hosts = free_hosts::<{ NODES + 1 }>()?;
-    nodes.write("passwords", &accounts.file)?;
-    nodes.write("rules.toml", RULES)?;
-    nodes.write("bridge-password", &accounts.passwords[&Client::Bridge])?;
-    prepare(&mut nodes, ".", "--acl rules.toml", &hosts[..NODES])?;
+    let hosts = free_hosts::<{ NODES + 1 }>().map_err(failure)?;
+    let bridge_password = accounts.passwords[&Client::Bridge].as_str();
+    for (name, text) in
+        [("passwords", &*accounts.file), ("rules.toml", RULES), ("bridge-password", bridge_password)]
+    {
+        nodes.write(name, text).map_err(failure)?;
+    }
+    nodes.prepare(".", "--acl rules.toml", &hosts[..NODES])?;
     let disk = HungDisk::build(nodes[HUNG_NODE].dir())?;
     disk.attach(&mut nodes[HUNG_NODE].command);
     if workload == Workload::Full {
-        let bridge = bridge_table(&nodes, hosts[REMOTE_NODE]);
-        nodes.iter().try_for_each(|node| node.configure(&bridge)).map_err(failure)?;
-        prepare(&mut nodes, REMOTE_DIR, "--architecture centralized --acl rules.toml", &hosts[NODES..])?;
+        nodes.configure(&bridge_table(&nodes, hosts[REMOTE_NODE]))?;
+        nodes.prepare(REMOTE_DIR, "--architecture centralized --acl rules.toml", &hosts[NODES..])?;
         nodes[REMOTE_NODE].name += " (the second site)";
-        nodes.iter().try_for_each(|node| node.configure(QUEUE_QOS0)).map_err(failure)?;
+        nodes.configure(QUEUE_QOS0)?;
     }
     nodes.start_all().map_err(failure)?;
     Ok((nodes, disk))
@@ -46,7 +49,7 @@ pub(super) async fn wait_until_healthy(node: &Node) -> Result<(), Failure> {
 
 /// Waits until `quorate health` fails because of the disk.
 pub(super) async fn wait_until_disk_stalled(node: &Node) -> Result<(), Failure> {
-    let is_stalled = |output: &Output| !output.status.success() && text(output).contains("disk");
+    let is_stalled = |output: &Output| !output.status.success() && output_text(output).contains("disk");
     poll(node, "health", "report its disk", |output| is_stalled(output).then_some(())).await
 }
 
@@ -56,7 +59,7 @@ fn bridge_table(nodes: &Brokers, remote: Ipv4Addr) -> String {
     let password = nodes.path("bridge-password");
     let ca = nodes.path(REMOTE_DIR).join("certs/ca.crt");
     format!(
-        "\n[[bridge]]\nname = \"remote\"\naddress = \"{remote}:{CLIENT_PORT}\"\nprotocol = \"3.1.1\"\n\
+        "\n[[bridge]]\nname = \"remote\"\naddress = \"{remote}:{TLS_PORT}\"\nprotocol = \"3.1.1\"\n\
          out = [\"lab/#\"]\nin = [\"lab/#\"]\nuser = \"{user}\"\npassword_file = {password:?}\nca = {ca:?}\n"
     )
 }

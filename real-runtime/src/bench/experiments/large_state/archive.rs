@@ -3,8 +3,7 @@
 
 use super::bystander::Bystander;
 use super::{latency, mib};
-use crate::experiments::brokers::{Brokers, succeed};
-use crate::experiments::cluster::{start_settled, wait_until_ready};
+use crate::experiments::brokers::{Brokers, commands};
 use crate::experiments::{Options, failed, failure};
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
@@ -67,11 +66,11 @@ fn progress(line: String) -> String {
 }
 
 async fn start(options: &Options, is_archived: bool) -> Result<Brokers, Failure> {
-    let nodes = start_settled(3, options.settle, "").await?;
+    let nodes = Brokers::start_settled(3, options.settle, "").await?;
     if is_archived {
         // A majority is ready before the last member is linked, and the feature level rises only then.
-        succeed(&mut nodes[0].subcommand("members --config quorate.toml safe-to-stop 1 --wait"))?;
-        succeed(&mut nodes[0].subcommand("archive --config quorate.toml add #"))?;
+        commands::run(&nodes[0], "members --config quorate.toml safe-to-stop 1 --wait").await?;
+        commands::run(&nodes[0], "archive --config quorate.toml add #").await?;
     }
     Ok(nodes)
 }
@@ -116,7 +115,7 @@ async fn measure_queries(options: &Options, size: u32) -> Result<[String; 6], Fa
     }
     fs::remove_file(&sample).and_then(|()| nodes.start_all()).map_err(failure)?;
     sleep(options.settle).await;
-    wait_until_ready(&nodes).await?;
+    nodes.wait_until_accepting().await?;
     let (_, copy) = await_copies(&nodes).await?;
 
     let bystander = Bystander::start(nodes.endpoint()).await.map_err(|error| failed("connect", error))?;

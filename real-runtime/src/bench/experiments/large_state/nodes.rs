@@ -1,8 +1,7 @@
 //! The nodes under test, and their snapshot progress.
 
 use super::fill::Publisher;
-use crate::experiments::brokers::Brokers;
-use crate::experiments::cluster::connect_when_ready;
+use crate::experiments::brokers::{Brokers, connect_when_ready};
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
 use quorate_process::Node;

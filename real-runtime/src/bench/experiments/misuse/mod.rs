@@ -3,8 +3,8 @@
 
 mod clients;
 
-use super::brokers::{Brokers, LOG_ERRORS, free_addresses};
-use super::{MIB, Options, failed, failure};
+use super::brokers::{Brokers, LOG_ERRORS};
+use super::{MIB, Options, failed, failure, new_password};
 use broker_core::codec::packet::{Ack, Publish};
 use broker_core::codec::{Packet, QoS, ReasonCode};
 use broker_core::ids::PacketId;
@@ -15,8 +15,7 @@ use quorate_loadgen::proc_stats::{self, host_description};
 use quorate_loadgen::report::markdown::{header, row};
 use quorate_loadgen::results::Percentiles;
 use quorate_loadgen::{BenchClient, Endpoint};
-use quorate_node::auth::Passwords;
-
+use quorate_process::loopback::free_address;
 use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -129,15 +128,11 @@ struct Target {
 
 impl Target {
     fn start() -> Result<Self, Failure> {
-        let mut broker = Brokers::quorate(None)?;
-        let hash = Passwords::hash(b"right", false).map_err(|error| failed("hash a password", error))?;
-        broker.write("passwords", &format!("alice:{hash}\n"))?;
-        let passwords = broker.path("passwords");
-        let addresses = free_addresses(2)?;
-        let tls = broker.tls_table(addresses[1])?;
-        let options = format!("{LOG_ERRORS}allow_anonymous = true\npassword_file = {passwords:?}\n{tls}");
-        broker.add_node(Some(addresses[0]), &options).map_err(failure)?;
-        broker.endpoints.push(addresses[0].into());
-        Ok(Target { broker: broker.start()?, tls: addresses[1] })
+        let broker = Brokers::quorate(None)?;
+        broker.write("passwords", &format!("alice:{}\n", new_password()?.1)).map_err(failure)?;
+        let (passwords, tls) = (broker.path("passwords"), free_address().map_err(failure)?);
+        let table = broker.tls_table(tls)?;
+        let options = format!("{LOG_ERRORS}allow_anonymous = true\npassword_file = {passwords:?}\n{table}");
+        Ok(Target { broker: broker.with_nodes(1, &options)?.start()?, tls })
     }
 }

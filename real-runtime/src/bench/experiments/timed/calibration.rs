@@ -1,10 +1,9 @@
 //! Measures nodes under CPU quotas, to calibrate and validate the simulator's CPU model.
 
-use super::cpu_quota::{CpuQuota, NODE_OPTIONS, PERIOD_US, QUOTA_US};
 use super::host_latency::{loopback_us, sync_quartiles_us};
-use super::{Testbed, durable_pairs, interrupted, security};
+use super::{QUOTA, QUOTA_PERIOD, Testbed, durable_pairs, interrupted, security};
 use crate::experiments::brokers::temp_dir;
-use crate::experiments::{Options, cluster, failed};
+use crate::experiments::{Options, failed};
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::round::Sessions;
@@ -44,8 +43,6 @@ const MEASURED_TIME: Duration = Duration::from_secs(2);
 pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     let sync_us = sync_quartiles_us(temp_dir()?.path()).map_err(|error| failed("time a sync", error))?;
     let network_us = loopback_us().map_err(|error| failed("time the loopback interface", error))?;
-    // Declared first, so that the cgroups are removed after their processes have been killed.
-    let mut quotas = Vec::new();
     let mut testbed = Testbed::new()?;
     let mut security = Vec::new();
     for round in (1..=options.rounds).filter(|_| options.selects("security")) {
@@ -59,18 +56,14 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         if !options.selects(&name) {
             continue;
         }
-        for _ in 0..nodes {
-            quotas.push(CpuQuota::create()?);
-        }
         for workload in CALIBRATION.into_iter().take(fitted).chain([VALIDATION]) {
             cases.push((testbed.targets.len(), architecture, nodes, workload, Vec::new()));
         }
-        testbed.add(name, cluster::start_with(architecture, nodes as usize, NODE_OPTIONS)?);
+        testbed.add_throttled(&name, architecture, nodes as usize)?;
     }
     if security.is_empty() || !cases.is_empty() {
         testbed.settle(options).await?;
     }
-    quotas.iter().zip(&testbed.processes).try_for_each(|(quota, node)| quota.apply(node.pid()))?;
     for round in 1..=options.rounds {
         for (target, _, nodes, (is_durable, pairs, speed), runs) in &mut cases {
             let plan =
@@ -103,7 +96,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
         "description": host_description(),
         "sync_us": sync_us,
         "network_us": network_us,
-        "quota_us": [QUOTA_US, PERIOD_US],
+        "quota_us": [QUOTA.as_micros(), QUOTA_PERIOD.as_micros()],
     });
     let [security, cases] = [security, lines.collect()].map(|lines| lines.join(",\n"));
     Ok(format!("{{\"host\":{host},\"security\":[\n{security}\n],\"cases\":[\n{cases}\n]}}"))

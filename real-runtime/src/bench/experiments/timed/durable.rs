@@ -2,7 +2,8 @@
 
 use super::peers::{self, NATS, RABBITMQ};
 use super::{Testbed, durable_pairs, samples};
-use crate::experiments::{Options, cluster};
+use crate::experiments::Options;
+use crate::experiments::brokers::Brokers;
 use quorate_common::error::Failure;
 use quorate_loadgen::proc_stats::host_description;
 use quorate_loadgen::report::markdown::{header, median_and_range, row};
@@ -68,7 +69,7 @@ async fn start_brokers(options: &Options) -> Result<Testbed, Failure> {
     let mut testbed = Testbed::new()?;
     for (count, name) in [(1, "one node"), (3, CLUSTER)] {
         if options.selects(name) {
-            testbed.add(format!("{name}, fsync"), cluster::start_nodes(count, "")?);
+            testbed.add(format!("{name}, fsync"), Brokers::start_nodes(count, "")?);
         }
     }
     peers::add_replicated(&mut testbed, options).await?;

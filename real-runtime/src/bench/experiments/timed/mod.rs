@@ -1,7 +1,6 @@
 //! Experiments that run the timed workloads of `quorate bench` against brokers that they start.
 
 pub(super) mod calibration;
-mod cpu_quota;
 pub(super) mod durable;
 mod host_latency;
 mod nats;
@@ -14,8 +13,7 @@ pub(super) mod sensors;
 pub(super) mod system_calls;
 
 use super::brokers::Brokers;
-use super::cluster::wait_until_ready;
-use super::{Options, failed};
+use super::{Options, failed, failure};
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
 use quorate_loadgen::progress::Progress;
@@ -23,9 +21,14 @@ use quorate_loadgen::results::RunResults;
 use quorate_loadgen::round::Sessions;
 use quorate_loadgen::target::Target;
 use quorate_loadgen::{Plan, Speed, Workload, round};
-use quorate_process::DiskModel;
+use quorate_process::{CpuQuota, DiskModel};
 use std::time::Duration;
 use tokio::time::sleep;
+
+/// A CPU quota is a tenth of a core. Its short period keeps the pauses of a throttled node far below the
+/// election timeout.
+const QUOTA_PERIOD: Duration = Duration::from_millis(20);
+const QUOTA: Duration = Duration::from_millis(2);
 
 /// A workload of QoS 1 publisher-subscriber pairs with durable sessions that stay connected.
 const fn durable_pairs(pairs: u32, speed: Speed, time: Duration) -> Plan {
@@ -46,6 +49,8 @@ const fn durable_pairs(pairs: u32, speed: Speed, time: Duration) -> Plan {
 struct Testbed {
     targets: Vec<Target>,
     processes: Vec<Brokers>,
+    /// A quota for each process, or none. They are declared later, because they must outlive the processes.
+    quotas: Vec<CpuQuota>,
     progress: Progress,
     /// The names of the third-party targets.
     peers: Vec<String>,
@@ -56,7 +61,8 @@ struct Testbed {
 impl Testbed {
     fn new() -> Result<Self, Failure> {
         let progress = Progress::new().map_err(|error| failed("install the signal handlers", error))?;
-        Ok(Testbed { targets: Vec::new(), processes: Vec::new(), progress, peers: Vec::new(), disk: None })
+        let (targets, processes, quotas, peers) = Default::default();
+        Ok(Testbed { targets, processes, quotas, progress, peers, disk: None })
     }
 
     fn add(&mut self, name: impl Into<String>, nodes: Brokers) {
@@ -68,13 +74,29 @@ impl Testbed {
         self.processes.push(nodes);
     }
 
+    /// Starts nodes that each get a CPU quota in [`Testbed::settle`]. They have no I/O threads, because a
+    /// node that starts without a quota assumes that it can use all cores of the host.
+    fn add_throttled(&mut self, name: &str, architecture: &str, count: usize) -> Result<(), Failure> {
+        for _ in 0..count {
+            self.quotas.push(CpuQuota::new(QUOTA, QUOTA_PERIOD).map_err(failure)?);
+        }
+        self.add(name, Brokers::start_architecture(architecture, count, "[net]\nio_threads_max = 0\n")?);
+        Ok(())
+    }
+
+    /// The process IDs of all nodes of all targets.
+    fn pids(&self) -> impl Iterator<Item = u32> {
+        self.targets.iter().flat_map(|target| &target.processes).copied()
+    }
+
     /// Adds a third-party broker. If it loses messages, the caller must report them.
     fn add_peer(&mut self, name: String, nodes: Brokers) {
         self.peers.push(name.clone());
         self.add(name, nodes);
     }
 
-    /// Waits until the clusters have balanced their leaders and every node accepts clients.
+    /// Waits until the clusters have balanced their leaders and every node accepts clients. Then applies the
+    /// CPU quotas.
     async fn settle(&mut self, options: &Options) -> Result<(), Failure> {
         if self.targets.is_empty() {
             return Err(Failure::usage("--only selects no installed broker; omit it to measure all"));
@@ -82,11 +104,12 @@ impl Testbed {
         let ready = async {
             sleep(options.settle).await;
             for nodes in &self.processes {
-                wait_until_ready(nodes).await?;
+                nodes.wait_until_accepting().await?;
             }
-            Ok(())
+            Ok::<_, Failure>(())
         };
-        self.progress.unless_stopped(ready).await.ok_or_else(interrupted)?
+        self.progress.unless_stopped(ready).await.ok_or_else(interrupted)??;
+        self.quotas.iter().zip(self.pids()).try_for_each(|(quota, pid)| quota.apply(pid)).map_err(failure)
     }
 
     /// Runs `plan` on the targets in turn, and returns the rounds of each. Fails if Quorate loses a message.

@@ -1,18 +1,21 @@
 //! Starts a NATS JetStream cluster that serves MQTT.
 
-use crate::experiments::brokers::{Brokers, free_addresses};
+use crate::experiments::brokers::Brokers;
+use crate::experiments::failure;
 use quorate_common::error::Failure;
 use quorate_process::DiskModel;
-use std::fs;
+use quorate_process::loopback::free_address;
 use std::path::Path;
 use std::process::Command;
+use std::{fs, io};
 
 const SERVERS: usize = 3;
 
 /// Starts three servers, each with a replica of the MQTT streams. They redeliver after 5 s instead of
 /// 30 s, which is before a round counts a message as lost.
 pub(super) fn start_cluster(program: &Path, disk: Option<DiskModel>) -> Result<Brokers, Failure> {
-    let addresses = free_addresses(3 * SERVERS)?;
+    let addresses =
+        (0..3 * SERVERS).map(|_| free_address()).collect::<io::Result<Vec<_>>>().map_err(failure)?;
     let (servers, _) = addresses.as_chunks::<3>();
     let routes: Vec<String> = servers.iter().map(|[.., route]| format!("nats://{route}")).collect();
     let mut processes = Brokers::new(program)?;

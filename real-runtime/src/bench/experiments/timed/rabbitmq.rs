@@ -3,13 +3,14 @@
 //! Erlang's port mapper, epmd, would outlive the benchmark. The nodes do without it: each has its own
 //! loopback address, and all use the same distribution port.
 
-use crate::experiments::brokers::{Brokers, free_addresses, temp_dir};
-use crate::experiments::failed;
+use crate::experiments::brokers::{Brokers, temp_dir};
+use crate::experiments::{failed, failure};
 use broker_core::codec::QoS;
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_loadgen::BenchClient;
 use quorate_process::DiskModel;
+use quorate_process::loopback::free_address;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
@@ -38,12 +39,12 @@ struct Cluster<'a> {
 
 /// Starts three nodes, and checks that a durable session gets a replica on each.
 pub(super) async fn start_cluster(program: &Path, disk: Option<DiskModel>) -> Result<Brokers, Failure> {
-    let free = free_addresses(2)?;
+    let free_port = || free_address().map(|address| address.port()).map_err(failure);
     let cluster = Cluster {
         program,
         cookie: new_secret().map_err(|error| failed("generate an Erlang cookie", error))?,
-        erlang_flags: format!("{SCHEDULER_FLAGS} -start_epmd false -erl_epmd_port {}", free[0].port()),
-        mqtt_port: free[1].port(),
+        erlang_flags: format!("{SCHEDULER_FLAGS} -start_epmd false -erl_epmd_port {}", free_port()?),
+        mqtt_port: free_port()?,
     };
     let mut nodes = Brokers::new(program)?;
     for host in HOSTS {

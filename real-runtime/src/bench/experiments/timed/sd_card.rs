@@ -2,9 +2,9 @@
 //! with them.
 
 use super::Testbed;
-use crate::experiments::brokers::Brokers;
+use crate::experiments::brokers::{Brokers, commands};
+use crate::experiments::failed;
 use crate::experiments::large_state::nodes::{Snapshots, snapshots};
-use crate::experiments::{failed, prepared};
 use futures_util::future::{Either, select};
 use quorate_common::error::Failure;
 use quorate_loadgen::Plan;
@@ -99,7 +99,7 @@ async fn back_up(nodes: &Brokers, time: Duration, completed: &mut [usize]) -> Re
     for (node, completed) in nodes.iter().zip(completed) {
         due += interval;
         sleep_until(due).await;
-        prepared::run(node, BACKUP).await?;
+        commands::run(node, BACKUP).await?;
         *completed += 1;
     }
     future::pending().await

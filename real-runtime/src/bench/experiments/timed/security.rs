@@ -3,17 +3,15 @@
 //! The simulator uses the differences between the nodes. So they alternate in short steps, in which the speed
 //! of the host does not change.
 
-use crate::experiments::brokers::{BrokerKind, Brokers};
-use crate::experiments::failed;
+use crate::experiments::brokers::{BrokerKind, Brokers, LOG_ERRORS};
+use crate::experiments::{failed, failure, new_password};
 use broker_core::auth::Password;
 use broker_core::codec::packet::Publish;
 use broker_core::codec::{Packet, QoS};
 use futures_util::future::try_join_all;
 use quorate_common::error::Failure;
-use quorate_common::secret::new_secret;
 use quorate_loadgen::BenchClient;
 use quorate_loadgen::proc_stats::cpu;
-use quorate_node::auth::Passwords;
 use serde_json::{Map, Value};
 use std::io;
 use std::time::Duration;
@@ -28,9 +26,9 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a JSON object with the CPU time of each operation in microseconds.
 pub(super) async fn measure_round() -> Result<Value, Failure> {
-    let secret = new_secret().map_err(|error| failed("generate a password", error))?;
+    let (secret, hash) = new_password()?;
     let nodes =
-        [BrokerKind::QuorateAsync.start()?, BrokerKind::QuorateTls.start()?, start_with_users(&secret)?];
+        [BrokerKind::QuorateAsync.start()?, BrokerKind::QuorateTls.start()?, start_with_users(&hash)?];
     let ([plain, tls, with_users], password) = (&nodes, Password::new(secret));
     let mut results = Map::new();
     let mut before = cpu_times(&nodes)?;
@@ -56,15 +54,13 @@ pub(super) async fn measure_round() -> Result<Value, Failure> {
     Ok(results.into())
 }
 
-/// Starts a node without TLS, whose users all have `password`. The cache has a separate entry for each.
-fn start_with_users(password: &str) -> Result<Brokers, Failure> {
-    let hash =
-        Passwords::hash(password.as_bytes(), false).map_err(|error| failed("hash a password", error))?;
+/// Starts a node without TLS, whose users all have the password `hash`. The cache has an entry for each.
+fn start_with_users(hash: &str) -> Result<Brokers, Failure> {
     let node = Brokers::quorate(None)?;
-    let file = node.path("passwords");
-    let lines: Vec<String> = (0..USERS).map(|user| format!("user-{user}:{hash}\n")).collect();
-    node.write("passwords", &lines.concat())?;
-    node.start_nodes(1, &format!("durability = 'async'\npassword_file = {file:?}"))
+    let lines: String = (0..USERS).map(|user| format!("user-{user}:{hash}\n")).collect();
+    node.write("passwords", &lines).map_err(failure)?;
+    let options = format!("{LOG_ERRORS}durability = 'async'\npassword_file = {:?}", node.path("passwords"));
+    node.with_nodes(1, &options)?.start()
 }
 
 /// Connects and disconnects each user once, with a clean session.

@@ -1,8 +1,9 @@
 //! The system calls of three nodes for a durable message that is not batched with others.
 
 use super::{Testbed, durable_pairs, interrupted};
+use crate::experiments::Options;
+use crate::experiments::brokers::Brokers;
 use crate::experiments::strace::Trace;
-use crate::experiments::{Options, cluster};
 use quorate_common::error::Failure;
 use quorate_loadgen::Speed;
 use quorate_loadgen::report::markdown::{header, row};
@@ -17,7 +18,7 @@ const IDLE: Duration = Duration::from_secs(6);
 /// Returns a Markdown table of the calls for each message, less those of the idle cluster.
 pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
     let mut testbed = Testbed::new()?;
-    testbed.add("three nodes", cluster::start_nodes(3, "")?);
+    testbed.add("three nodes", Brokers::start_nodes(3, "")?);
     testbed.settle(options).await?;
     let traces = attach(&testbed)?;
     testbed.progress.unless_stopped(tokio::time::sleep(IDLE)).await.ok_or_else(interrupted)?;
@@ -37,7 +38,7 @@ pub(crate) async fn run(options: &Options) -> Result<String, Failure> {
 
 fn attach(testbed: &Testbed) -> Result<Vec<Trace>, Failure> {
     let missing = || Failure::usage("cannot trace the nodes; install strace, and run this command as root");
-    testbed.processes.iter().map(|node| Trace::attach(node.pid())?.ok_or_else(missing)).collect()
+    testbed.pids().map(|pid| Trace::attach(pid)?.ok_or_else(missing)).collect()
 }
 
 fn detach(traces: Vec<Trace>) -> Result<f64, Failure> {

@@ -7,8 +7,9 @@ use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{QoS, Version};
 use quorate_ledger::{Consumer, Reading, Subscription};
-use quorate_loadgen::{BenchClient, Endpoint};
+use quorate_loadgen::{BenchClient, ClientEvent, ClientTiming, Endpoint, WorkloadClient};
 use std::cell::{Cell, RefCell};
+use std::fmt::Display;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,6 +26,8 @@ const PAYLOAD_BYTES: usize = 200;
 const INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
+const TIMING: ClientTiming =
+    ClientTiming { ack_timeout: Some(RESPONSE_TIMEOUT), ..ClientTiming::new(RESPONSE_TIMEOUT, INTERVAL) };
 /// The time for which a step repeats a failing request.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -58,7 +61,7 @@ impl Context {
         self.started.elapsed()
     }
 
-    pub(super) fn log(&self, client: &str, node: usize, error: &io::Error) {
+    pub(super) fn log(&self, client: &str, node: usize, error: &impl Display) {
         self.history.borrow_mut().log +=
             &format!("{:.1?} {client} at node {}: {error}\n", self.now(), node + 1);
     }
@@ -75,12 +78,22 @@ impl Context {
         Session { id: format!("{role}-{number}"), node, expiry_s }
     }
 
-    pub(super) async fn connect(&self, session: &Session) -> io::Result<BenchClient> {
+    fn connect_packet(&self, session: &Session) -> Connect {
         let mut connect = Connect::new(Version::V5, session.id.clone());
         (connect.clean_start, connect.keep_alive_s) = (session.expiry_s == 0, 0);
         (connect.user_name, connect.password) = (Some(USER.into()), Some(self.password.clone()));
         connect.properties.session_expiry_s = Some(session.expiry_s);
-        timeout(RESPONSE_TIMEOUT, BenchClient::connect_with(&self.endpoints[session.node], connect)).await?
+        connect
+    }
+
+    async fn connect(&self, session: &Session) -> io::Result<BenchClient> {
+        let connect = BenchClient::connect_with(&self.endpoints[session.node], self.connect_packet(session));
+        timeout(RESPONSE_TIMEOUT, connect).await?
+    }
+
+    /// A client that stays connected to the node of `session`.
+    fn client(&self, session: &Session) -> WorkloadClient {
+        WorkloadClient::new(self.connect_packet(session), self.endpoints.clone(), session.node, TIMING)
     }
 
     /// Connects, runs `work` and disconnects. Repeats that after a failure, as a device would.
@@ -121,11 +134,7 @@ impl Context {
     /// Publishes `messages` at once, and waits for their acknowledgements.
     pub(super) async fn publish(&self, client: &mut BenchClient, messages: &[Message]) -> io::Result<()> {
         let publishes = messages.iter().map(|(it, _)| Publish { qos: QoS::AtLeastOnce, ..it.clone() });
-        let record = |message: usize| {
-            if let Some(index) = messages[message].1 {
-                self.history.borrow_mut().readings.published[index].is_acknowledged = true;
-            }
-        };
+        let record = |message: usize| self.record_acknowledgement(messages[message].1);
         client.publish_all(publishes, u16::MAX, RESPONSE_TIMEOUT, record).await
     }
 
@@ -144,24 +153,21 @@ impl Context {
         self.with_connection(&session, work).await
     }
 
-    fn record_success(&self, service: Service) {
-        self.history.borrow_mut().successes.entry(service).or_default().push(self.now());
+    fn record_acknowledgement(&self, reading: Option<usize>) {
+        if let Some(index) = reading {
+            self.history.borrow_mut().readings.published[index].is_acknowledged = true;
+        }
     }
 
-    /// Runs `work` on a connection of `session`, and reconnects after each failure.
-    async fn stay_connected(&self, session: &Session, work: impl AsyncFn(BenchClient) -> io::Result<()>) {
-        loop {
-            if let Err(error) = async { work(self.connect(session).await?).await }.await {
-                self.log(&session.id, session.node, &error);
-            }
-            sleep(INTERVAL).await;
-        }
+    fn record_success(&self, service: Service) {
+        self.history.borrow_mut().successes.entry(service).or_default().push(self.now());
     }
 
     fn record_delivery(&self, consumer: usize, publish: &Publish) -> Option<()> {
         let readings = &mut self.history.borrow_mut().readings;
         let index: usize = str::from_utf8(&publish.payload).ok()?.trim_end().parse().ok()?;
-        let is_intact = *readings.published.get(index)?.topics[0].1 == *publish.topic
+        let is_intact = publish.qos == QoS::AtLeastOnce
+            && *readings.published.get(index)?.topics[0].1 == *publish.topic
             && publish.payload == payload(index);
         is_intact.then(|| _ = readings.consumers[consumer].received.insert(index))
     }
@@ -182,34 +188,49 @@ pub(super) async fn run_probe(context: Rc<Context>, node: usize) {
 /// Publishes readings at `node`, until its task is aborted.
 pub(super) async fn run_sensor(context: Rc<Context>, node: usize) {
     let session = context.new_session("sensor", node, NEVER_S);
-    let work = async |mut client| loop {
-        // The rooms are spread over the shards.
-        let topic = format!("room-{}/readings/{}", context.now().as_secs() % 32, session.id);
-        context.publish(&mut client, &[context.reading(&session, &topic)]).await?;
-        context.record_success(Service::Publish(node));
-        sleep(INTERVAL).await;
-    };
-    context.stay_connected(&session, work).await;
+    let mut client = context.client(&session);
+    // The time of the next reading, or the ledger's index of the reading in flight.
+    let (mut due, mut in_flight) = (Some(Instant::now()), None);
+    loop {
+        match client.next_event(due).await {
+            ClientEvent::Timer => {
+                // The rooms are spread over the shards.
+                let topic = format!("room-{}/readings/{}", context.now().as_secs() % 32, session.id);
+                let (reading, index) = context.reading(&session, &topic);
+                client.publish(Publish { qos: QoS::AtLeastOnce, ..reading });
+                (due, in_flight) = (None, index);
+            }
+            ClientEvent::Acknowledged { .. } => {
+                context.record_acknowledgement(in_flight.take());
+                context.record_success(Service::Publish(node));
+                due = Some(Instant::now() + INTERVAL);
+            }
+            ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => {
+                context.log(&session.id, node, &error);
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Resumes `session` and receives its messages, until its task is aborted.
 pub(super) async fn run_subscriber(context: Rc<Context>, session: Session, consumer: usize) {
-    let work = async |mut client: BenchClient| {
-        if !client.session_present() {
-            context.report(format!("the session of {} was lost", session.id));
-        }
-        let record = |publish: &Publish| {
-            match context.record_delivery(consumer, publish) {
-                Some(()) => context.record_success(Service::Deliver(session.node)),
-                None => context.report(format!("a message on {} is corrupt", publish.topic)),
+    let mut client = context.client(&session);
+    loop {
+        match client.next_event(None).await {
+            ClientEvent::Connected { session_present: false } => {
+                context.report(format!("the session of {} was lost", session.id));
             }
-            Ok(())
-        };
-        loop {
-            client.receive_messages(record).await?;
+            ClientEvent::Message(message) => match context.record_delivery(consumer, &message) {
+                Some(()) => context.record_success(Service::Deliver(session.node)),
+                None => context.report(format!("a message on {} is corrupt", message.topic)),
+            },
+            ClientEvent::ConnectFailed(error) | ClientEvent::Disconnected(error) => {
+                context.log(&session.id, session.node, &error);
+            }
+            _ => {}
         }
-    };
-    context.stay_connected(&session, work).await;
+    }
 }
 
 fn payload(index: usize) -> String {

@@ -5,7 +5,8 @@ use super::clients::{self, NEVER_S, Session};
 use super::history::{NODES, Overflow, Sample};
 use super::judge::LASTING;
 use super::{CERTIFICATE_DAYS, MONTH_DAYS, YEAR_DAYS, Year};
-use crate::experiments::{failed, failure, prepared};
+use crate::experiments::brokers::commands;
+use crate::experiments::{failed, failure};
 use futures_util::future::try_join_all;
 use quorate_common::error::Failure;
 use quorate_ledger::Exception;
@@ -146,7 +147,7 @@ impl Year {
         self.nodes.cluster[FAILING_NODE].wipe().map_err(failure)?;
         self.expect_alert("node_down").await;
         let join = format!("join --replace {} --no-serve --config quorate.toml", FAILING_NODE + 1);
-        prepared::run(&self.nodes.cluster[FAILING_NODE], &join).await?;
+        commands::run(&self.nodes.cluster[FAILING_NODE], &join).await?;
         self.start_successor(FAILING_NODE).await
     }
 
@@ -162,6 +163,6 @@ impl Year {
         self.nodes.cluster[node].start().map_err(failure)?;
         self.wait_until_green().await?;
         // This holds only when the new machine has a current replica of each shard.
-        prepared::run(&self.nodes.cluster[0], "members safe-to-stop 1 --wait --config quorate.toml").await
+        commands::run(&self.nodes.cluster[0], "members safe-to-stop 1 --wait --config quorate.toml").await
     }
 }

@@ -3,26 +3,28 @@
 use super::clients::Context;
 use super::history::{NodeStatus, Sample};
 use futures_util::future::join_all;
+use quorate_admin::admin_api::client::{Client, ClientError};
 use quorate_common::config::MONITORING_PORT;
-use std::io;
-use std::net::SocketAddr;
+use quorate_loadgen::Endpoint;
+use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// An HTTP client for each node.
+pub(super) fn clients(context: &Context, token_file: &Path) -> Result<Vec<Client>, ClientError> {
+    let client = |node: &Endpoint| Client::new(&format!("{}:{MONITORING_PORT}", node.address().ip()));
+    context.endpoints.iter().map(|node| client(node)?.with_token_file(token_file)).collect()
+}
+
 /// Records samples until its task is aborted.
-pub(super) async fn run(context: Rc<Context>, token: String) {
+pub(super) async fn run(context: Rc<Context>, clients: Vec<Client>) {
     loop {
         let mut sample = Sample { at: context.now(), ..Sample::default() };
-        let scrapes = context.endpoints.iter().map(|endpoint| async {
-            timeout(SCRAPE_TIMEOUT, scrape((endpoint.address().ip(), MONITORING_PORT).into(), &token)).await?
-        });
-        for (node, result) in join_all(scrapes).await.into_iter().enumerate() {
+        for (node, result) in join_all(clients.iter().map(scrape)).await.into_iter().enumerate() {
             sample.nodes[node] = result.inspect_err(|error| context.log("monitor", node, error)).ok();
         }
         context.history.borrow_mut().samples.push(sample);
@@ -30,14 +32,10 @@ pub(super) async fn run(context: Rc<Context>, token: String) {
     }
 }
 
-async fn scrape(address: SocketAddr, token: &str) -> io::Result<NodeStatus> {
-    let (mut stream, mut response) = (TcpStream::connect(address).await?, String::new());
-    let request =
-        format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    stream.read_to_string(&mut response).await?;
-    let status_line = response.lines().next().unwrap_or_default();
-    parse(&response).ok_or_else(|| io::Error::other(format!("metrics are missing ({status_line})")))
+async fn scrape(client: &Client) -> Result<NodeStatus, String> {
+    let response = client.get("/metrics", SCRAPE_TIMEOUT).await.map_err(|error| error.to_string())?;
+    let status = parse(&String::from_utf8_lossy(&response.body));
+    status.ok_or_else(|| format!("metrics are missing ({})", response.status))
 }
 
 fn parse(metrics: &str) -> Option<NodeStatus> {

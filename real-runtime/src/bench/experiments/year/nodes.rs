@@ -3,10 +3,11 @@
 use super::calendar::{Calendar, DAY_S};
 use super::history::NODES;
 use crate::experiments::brokers::Brokers;
-use crate::experiments::prepared::{free_hosts, prepare, run};
+use crate::experiments::brokers::commands::run;
 use crate::experiments::{failed, failure};
 use quorate_common::backup_directory;
 use quorate_common::error::Failure;
+use quorate_process::loopback::free_hosts;
 use quorate_process::{Node, Signal, WallClock};
 use std::fs::{self, File};
 use std::io;
@@ -40,14 +41,14 @@ impl Nodes {
             return Err(failed("shift a clock", "libfaketime has no effect; install `faketime`"));
         }
         let mut cluster = Brokers::quorate(None)?;
-        cluster.write("passwords", &format!("{USER}:{password_hash}\n"))?;
+        cluster.write("passwords", &format!("{USER}:{password_hash}\n")).map_err(failure)?;
         let backups = cluster.path("backups");
         fs::create_dir(&backups).map_err(|error| failed("write to a temporary directory", error))?;
-        prepare(&mut cluster, ".", "", &free_hosts::<NODES>()?)?;
+        cluster.prepare(".", "", &free_hosts::<NODES>().map_err(failure)?)?;
         let hours = 24 * settings.backup_interval_days + 6;
         let backup_table = format!("\n[backup]\ndirectory = {backups:?}\nage_hours_max = {hours}\n");
         cluster[0].configure(&backup_table).map_err(failure)?;
-        cluster.iter().try_for_each(|node| node.configure(&limits(settings))).map_err(failure)?;
+        cluster.configure(&limits(settings))?;
         let clocks: io::Result<_> = cluster.iter_mut().map(Node::add_clock).collect();
         let clocks = clocks.map_err(|error| failed("shift a clock", error))?;
         let calendar = Arc::new(Calendar::default());

@@ -1,6 +1,6 @@
-//! The devices and subscribers of the lab. They reconnect like real clients, and record a [`History`].
+//! The devices and subscribers of the lab. Each drives a [`WorkloadClient`], and records a [`History`].
 //!
-//! This file manages connections and publishes. [`receiving`] handles subscriptions and their messages.
+//! This file handles connections and publishes. [`receiving`] handles subscriptions and their messages.
 
 mod receiving;
 mod sys_topics;
@@ -10,28 +10,27 @@ use super::roster::{Client, Kind, NODES, Roster, Topic};
 use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
-use broker_core::codec::{Packet, QoS, Version};
-use quorate_loadgen::client::Refusal;
-use quorate_loadgen::{BenchClient, Endpoint};
-use quorate_node::mqtt_client::{Publisher, Subscriber};
+use broker_core::codec::{QoS, Version};
+use quorate_loadgen::{ClientEvent, ClientTiming, ConnectionError, Endpoint, WorkloadClient};
 use rustix::time::{ClockId, clock_gettime};
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep};
 
 const KEEP_ALIVE_S: u16 = 60;
 /// The pause after a failed connection attempt. The first attempt after a disconnect is immediate.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The time that a slow device computes during its TLS handshake, as an ESP32 does.
 const SLOW_HANDSHAKE: Duration = Duration::from_millis(1_500);
-/// Timeout for the TCP and TLS handshakes. A frozen node completes only the first.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
-const CONNACK_TIMEOUT: Duration = Duration::from_secs(30);
+const TIMING: ClientTiming = ClientTiming {
+    open_timeout: Duration::from_secs(10),
+    reconnect_delay: Duration::ZERO,
+    ..ClientTiming::new(Duration::from_secs(30), RETRY_DELAY)
+};
 /// A sleeping device sleeps for this many intervals.
 const SLEEP_INTERVALS: u32 = 3;
 
@@ -94,57 +93,33 @@ impl Context {
 
 /// Runs `client` until its task is aborted.
 pub(super) async fn run(context: Rc<Context>, client: Client, password: Password) {
-    let mut state = State {
-        context: &context,
-        client,
-        node: context.roster.home(client),
-        has_connected: false,
-        opened: Duration::ZERO,
-        session: None,
-        publisher: Publisher::default(),
-        subscriber: Subscriber::default(),
-    };
-    // The connection of a sleeping device stays open until the next one has replaced it.
-    let mut abandoned = None;
+    let (roster, connect) = (context.roster, context.connect_packet(client, password.clone()));
+    let timing = ClientTiming { ping_timeout: context.ping_timeout, ..TIMING };
+    let mut mqtt = WorkloadClient::new(connect, context.endpoints.clone(), roster.home(client), timing);
+    if !roster.is_pinned(client) {
+        // Half of a node's clients fail over to the next node and half to the previous one, to spread the
+        // load.
+        mqtt.failover_step = if (client.number() / NODES).is_multiple_of(2) { 1 } else { NODES - 1 };
+        mqtt.endpoints.truncate(NODES);
+    }
+    let mut state =
+        State { context: &context, client, mqtt, has_connected: false, tick: None, session: None };
     loop {
-        state.wait_for_home().await;
-        let is_reconnect = state.has_connected;
-        let (attempt, cpu) = with_cpu_time(state.connect(password.clone())).await;
-        if is_reconnect {
-            context.reconnect_cpu.set(context.reconnect_cpu.get() + cpu);
-        }
-        match attempt {
-            Ok(mut connection) => {
-                drop(abandoned.take());
-                match state.serve(&mut connection).await {
-                    Ok(Departure::Home) => {
-                        match connection.disconnect().await {
-                            Ok(()) => state.end_connection(),
-                            Err(error) => state.on_disconnect(&error),
-                        }
-                        state.node = context.roster.home(client);
-                        continue;
-                    }
-                    Ok(Departure::Sleep) => {
-                        abandoned = Some(connection);
-                        state.set_link(Link::Absent);
-                        sleep(context.interval * SLEEP_INTERVALS).await;
-                        state.set_link(Link::Trying(context.now()));
-                        continue;
-                    }
-                    Err(error) => state.on_disconnect(&error),
-                }
+        match state.next_event().await {
+            ClientEvent::Connecting => {
+                state.wait_for_home().await;
+                state.mqtt.connect = context.connect_packet(client, password.clone());
             }
-            Err(error) => {
-                context.history.borrow_mut().failed_connects.push(state.incident(error.to_string()));
-                sleep(RETRY_DELAY).await;
-            }
+            ClientEvent::ConnectFailed(error) => state.on_connect_failed(&error),
+            ClientEvent::Connected { session_present } => state.on_connected(session_present),
+            ClientEvent::Subscribed => state.on_subscribed(),
+            ClientEvent::Acknowledged { number, is_complete } => state.on_acknowledged(number, is_complete),
+            ClientEvent::Message(message) => state.on_message(&message),
+            ClientEvent::Timer => state.on_tick(),
+            ClientEvent::Disconnected(error) => state.on_disconnect(&error),
         }
-        if !context.roster.is_pinned(client) {
-            // Half of a node's clients fail over to the next node and half to the previous one, to spread the
-            // load.
-            let step = if (client.number() / NODES).is_multiple_of(2) { 1 } else { NODES - 1 };
-            state.node = (state.node + step) % NODES;
+        if let Some(departure) = state.departure().filter(|_| state.mqtt.is_idle()) {
+            state.depart(departure).await;
         }
     }
 }
@@ -170,21 +145,19 @@ enum Departure {
 struct State<'a> {
     context: &'a Context,
     client: Client,
-    node: usize,
+    mqtt: WorkloadClient,
     has_connected: bool,
-    /// The time of the last CONNECT.
-    opened: Duration,
+    /// The time of the next reading or PINGREQ.
+    tick: Option<Instant>,
     /// The index of a subscriber's current session in the history.
     session: Option<usize>,
-    publisher: Publisher,
-    subscriber: Subscriber,
 }
 
 impl State<'_> {
     /// Keeps a client that shares its node's machine away until that node has recovered.
     async fn wait_for_home(&self) {
         let Context { roster, history, .. } = self.context;
-        let has_fault = || history.borrow().fault_at(self.node, self.context.now()).is_some();
+        let has_fault = || history.borrow().fault_at(self.mqtt.node, self.context.now()).is_some();
         if roster.is_pinned(self.client) && has_fault() {
             self.set_link(Link::Absent);
             while has_fault() {
@@ -194,75 +167,54 @@ impl State<'_> {
         }
     }
 
-    async fn connect(&mut self, password: Password) -> io::Result<BenchClient> {
+    /// Also accounts for the CPU time of a reconnect.
+    async fn next_event(&mut self) -> ClientEvent {
+        if self.mqtt.is_connected() || !self.has_connected {
+            return self.mqtt.next_event(self.tick).await;
+        }
+        let (event, cpu) = with_cpu_time(self.mqtt.next_event(self.tick)).await;
+        self.context.reconnect_cpu.set(self.context.reconnect_cpu.get() + cpu);
+        event
+    }
+
+    fn on_connect_failed(&self, error: &ConnectionError) {
+        // Without an answer, the node may have accepted the CONNECT and sent messages.
+        if !matches!(error, ConnectionError::Refused(_)) {
+            self.record_break();
+        }
+        self.context.history.borrow_mut().failed_connects.push(self.incident(error.to_string()));
+    }
+
+    fn on_connected(&mut self, session_present: bool) {
+        if self.has_connected && session_present != self.client.is_durable() {
+            self.report(format!("Session Present is {session_present}"));
+        }
+        (self.has_connected, self.tick) = (true, Some(self.next_tick()));
         // Slow first logins, a few at a time, would only lengthen the run.
-        let is_slow = self.has_connected && self.context.roster.is(self.client, Kind::Slow);
-        let pause = if is_slow { SLOW_HANDSHAKE } else { Duration::ZERO };
-        let stream = timeout(OPEN_TIMEOUT, self.context.endpoints[self.node].open_slowly(pause)).await??;
-        self.opened = self.context.now();
-        let handshake = BenchClient::handshake(stream, self.context.connect_packet(self.client, password));
-        let answer = timeout(CONNACK_TIMEOUT, handshake).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        // Without an answer, the node may have accepted the CONNECT and sent messages. An attempt that failed
-        // before its CONNECT, as at a frozen node, excuses no loss.
-        let connection = answer.inspect_err(|error| {
-            if !error.get_ref().is_some_and(|cause| cause.is::<Refusal>()) {
-                self.record_break();
-            }
-        })?;
-        if self.has_connected && connection.session_present() != self.client.is_durable() {
-            self.report(format!("Session Present is {}", connection.session_present()));
+        if self.context.roster.is(self.client, Kind::Slow) {
+            self.mqtt.timing.handshake_pause = SLOW_HANDSHAKE;
         }
-        self.has_connected = true;
-        self.set_link(Link::Connected(self.node));
-        Ok(connection)
-    }
-
-    /// Uses the connection until it is lost, or until the client leaves it.
-    async fn serve(&mut self, connection: &mut BenchClient) -> io::Result<Departure> {
-        self.subscribe(connection);
+        self.set_link(Link::Connected(self.mqtt.node));
+        self.subscribe();
         if let Client::Device(device) = self.client {
-            self.publisher.resend(self.client.is_durable()).for_each(|packet| connection.queue(&packet));
-            self.publish(device, Topic::Presence, connection);
-            self.publish(device, Topic::Reading, connection);
-        }
-        let mut packets = Vec::new();
-        let mut tick = self.next_tick();
-        let mut gives_up: Option<Instant> = None;
-        loop {
-            connection.send().await?;
-            if let Some(departure) = self.departure().filter(|_| self.is_idle()) {
-                return Ok(departure);
-            }
-            let wake = gives_up.map_or(tick, |at| at.min(tick));
-            if let Ok(received) = timeout_at(wake, connection.receive(&mut packets)).await {
-                received?;
-                gives_up = None;
-            } else if gives_up.is_some_and(|at| Instant::now() >= at) {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "the node does not answer PINGREQ"));
-            }
-            packets.drain(..).for_each(|packet| self.on_packet(&packet, connection));
-            if Instant::now() >= tick {
-                tick = self.next_tick();
-                if self.on_tick(connection) {
-                    gives_up.get_or_insert(Instant::now() + self.context.ping_timeout);
-                }
-            }
+            self.publish(device, Topic::Presence);
+            self.publish(device, Topic::Reading);
         }
     }
 
-    /// Queues a device's reading, and returns whether it has queued a PINGREQ. In the basic workload, which
-    /// freezes no node, a reading replaces the PINGREQ.
-    fn on_tick(&mut self, connection: &mut BenchClient) -> bool {
+    /// Queues a device's reading, and a PINGREQ. In the basic workload, which freezes no node, a reading
+    /// replaces the PINGREQ.
+    fn on_tick(&mut self) {
+        self.tick = Some(self.next_tick());
         // On a slow cluster, new readings would keep a departing device from ever becoming idle.
         let is_quiet = self.context.history.borrow().stage == Stage::Quiet || self.departure().is_some();
         if let (Client::Device(device), false) = (self.client, is_quiet) {
-            self.publish(device, Topic::Reading, connection);
+            self.publish(device, Topic::Reading);
             if !self.context.roster.is_full() {
-                return false;
+                return;
             }
         }
-        connection.queue(&Packet::PingReq);
-        true
+        self.mqtt.ping();
     }
 
     /// The next time on this client's schedule. The schedules of the devices are spread evenly.
@@ -278,53 +230,56 @@ impl State<'_> {
         let (roster, history) = (self.context.roster, self.context.history.borrow());
         match roster.is(self.client, Kind::Sleeper) {
             true => (history.stage == Stage::Faults).then_some(Departure::Sleep),
-            false => (self.context.returns_home.get() && self.node != roster.home(self.client))
+            false => (self.context.returns_home.get() && self.mqtt.node != roster.home(self.client))
                 .then_some(Departure::Home),
         }
     }
 
-    /// Whether none of the client's requests is outstanding.
-    fn is_idle(&self) -> bool {
-        let history = self.context.history.borrow();
-        let is_subscribed = self.session.is_none_or(|session| history.sessions[session].subscribed.is_some());
-        is_subscribed && self.publisher.is_idle()
-    }
-
-    fn on_packet(&mut self, packet: &Packet, connection: &mut BenchClient) {
-        let recorded = match packet {
-            Packet::PingResp => Some(()),
-            Packet::SubAck(ack) => self.on_suback(&ack.reasons),
-            Packet::Publish(_) | Packet::PubRel(_) => self.on_delivery(packet, connection),
-            _ => self.on_acknowledgement(packet, connection),
-        };
-        if recorded.is_none() {
-            self.report(format!("unexpected {packet:?}"));
+    async fn depart(&mut self, departure: Departure) {
+        match departure {
+            Departure::Home => {
+                match self.mqtt.disconnect().await {
+                    Ok(()) => self.end_connection(),
+                    Err(error) => self.on_disconnect(&error.into()),
+                }
+                self.mqtt.node = self.context.roster.home(self.client);
+            }
+            Departure::Sleep => {
+                if let Err(error) = self.mqtt.abandon().await {
+                    return self.on_disconnect(&error.into());
+                }
+                self.set_link(Link::Absent);
+                sleep(self.context.interval * SLEEP_INTERVALS).await;
+                self.set_link(Link::Trying(self.context.now()));
+            }
         }
     }
 
-    fn publish(&mut self, device: usize, topic: Topic, connection: &mut BenchClient) {
+    fn publish(&mut self, device: usize, topic: Topic) {
         let roster = self.context.roster;
         let messages = &mut self.context.history.borrow_mut().devices[device].messages;
         let mut publish =
             Publish::new(roster.topic(device, topic), Payload::new(topic, messages.len()).to_string());
         publish.qos = roster.qos(device, topic);
         publish.retain = true;
-        connection.queue(&self.publisher.publish(publish));
+        self.mqtt.publish(publish);
         messages.push(Message { topic, sent: self.context.now(), acknowledged: None });
     }
 
-    /// Returns `None` if the acknowledgement is unexpected, out of order or repeated.
-    fn on_acknowledgement(&mut self, packet: &Packet, connection: &mut BenchClient) -> Option<()> {
-        let (number, release) = self.publisher.acknowledge(packet).ok()?;
+    fn on_acknowledged(&self, number: u64, is_complete: bool) {
         let mut history = self.context.history.borrow_mut();
         let message = &mut history.devices[self.client.number()].messages[number as usize];
-        let is_repeated = release.is_some() && message.acknowledged.is_some();
-        message.acknowledged.get_or_insert(self.context.now());
-        release.iter().for_each(|release| connection.queue(release));
-        (!is_repeated).then_some(())
+        if message.acknowledged.is_none() {
+            message.acknowledged = Some(self.context.now());
+        } else if !is_complete {
+            history.errors.push(self.incident(format!("a second PUBREC for message {number}")));
+        }
     }
 
-    fn on_disconnect(&mut self, error: &io::Error) {
+    fn on_disconnect(&mut self, error: &ConnectionError) {
+        if let ConnectionError::UnexpectedPacket(_) = error {
+            self.report(error.to_string());
+        }
         self.context.history.borrow_mut().disconnects.push(self.incident(error.to_string()));
         self.end_connection();
     }
@@ -334,15 +289,16 @@ impl State<'_> {
         self.record_break();
         if let Some(session) = self.session.take_if(|_| !self.client.is_durable()) {
             self.context.history.borrow_mut().sessions[session].has_ended = true;
-            self.subscriber = Subscriber::default();
         }
     }
 
-    /// Records that messages in flight to this client may have been lost with its connection.
+    /// Records that messages in flight to this client may have been lost with its connection. An attempt
+    /// that failed before its CONNECT, as at a frozen node, excuses no loss.
     fn record_break(&self) {
-        let Some(session) = self.session else { return };
+        let Some((session, opened)) = self.session.zip(self.mqtt.connect_sent_at()) else { return };
         let mut history = self.context.history.borrow_mut();
-        let detected = history.detection_time(Some(self.node), &(self.opened..self.context.now()));
+        let period = opened - self.context.started..self.context.now();
+        let detected = history.detection_time(Some(self.mqtt.node), &period);
         let last_break = &mut history.sessions[session].last_break;
         *last_break = Some(detected).max(*last_break);
     }
@@ -356,6 +312,6 @@ impl State<'_> {
     }
 
     fn incident(&self, cause: String) -> Incident {
-        Incident { client: self.client, node: self.node, at: self.context.now(), cause }
+        Incident { client: self.client, node: self.mqtt.node, at: self.context.now(), cause }
     }
 }

@@ -9,7 +9,7 @@ use super::bystander::Bystander;
 use super::nodes::wait_until_serving;
 use super::{latency, mib, seconds};
 use crate::experiments::brokers::Brokers;
-use crate::experiments::{Options, cluster, failed, failure};
+use crate::experiments::{Options, failed, failure};
 use futures_util::future::{Either, select};
 use quorate_common::error::Failure;
 use quorate_loadgen::Endpoint;
@@ -76,7 +76,7 @@ async fn measure(
 ) -> Result<([String; COLUMNS.len()], u64), Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
     let limit = memory_max_mib.map_or(String::new(), |mib| format!("[protection]\nmemory_max_mib = {mib}\n"));
-    let mut nodes = cluster::start_settled(count, options.settle, &limit).await?;
+    let mut nodes = Brokers::start_settled(count, options.settle, &limit).await?;
     let endpoints: Vec<Endpoint> = nodes.endpoints.clone();
     let (last, served) = (&endpoints[count - 1], Cell::new(0));
     readings::subscribe(last).await.map_err(context("create the subscriber's session"))?;
@@ -95,7 +95,7 @@ async fn measure(
     );
 
     let restart = restart(&mut nodes).await?;
-    cluster::wait_until_ready(&nodes).await?;
+    nodes.wait_until_accepting().await?;
     let restarted = nodes.largest(resident)?;
     let restart_peak = mib(nodes.largest(peak)?);
     eprintln!("restarted in {}: {} of memory (peak {restart_peak})", seconds(restart), mib(restarted));

@@ -3,14 +3,14 @@
 //! Both have a session with the same readings, and they take turns at going first.
 
 use super::readings::{self, Load, unless_stalled};
-use crate::experiments::brokers::{Brokers, succeed};
-use crate::experiments::cluster::start_settled;
+use crate::experiments::brokers::Brokers;
 use crate::experiments::large_state::mib;
 use crate::experiments::{Options, failed, failure};
 use quorate_common::error::Failure;
 use quorate_loadgen::meter::Meter;
 use quorate_loadgen::proc_stats::{host_description, peak};
 use quorate_loadgen::report::markdown::{header, row};
+use quorate_process::succeed;
 use quorate_recorder::last_message_id;
 use std::io;
 use std::path::Path;
@@ -56,7 +56,7 @@ pub(crate) async fn run(options: &Options, messages: u32, payload_bytes: usize) 
             let mut rounds = Vec::new();
             for index in 0..options.rounds {
                 let limits = format!("[limits]\ninflight_max = {window}\n");
-                let nodes = start_settled(count, options.settle, &limits).await?;
+                let nodes = Brokers::start_settled(count, options.settle, &limits).await?;
                 let round =
                     measure(&nodes, Load { messages, payload_bytes }, index.is_multiple_of(2)).await?;
                 eprint!("{}", line(&round));
@@ -75,7 +75,7 @@ async fn measure(nodes: &Brokers, load: Load, is_recorder_first: bool) -> Result
     let mut recorder = Brokers::quorate(None)?;
     let database = recorder.path("readings.db");
     let arguments = format!("recorder --broker {} lab/# readings.db", endpoint.address());
-    succeed(recorder.subcommand(&arguments).arg("--setup-only"))?;
+    succeed(recorder.subcommand(&arguments).arg("--setup-only")).map_err(failure)?;
     let command = recorder.subcommand(&arguments);
     recorder.add_program("recorder", |_| Ok(command)).map_err(failure)?;
     readings::subscribe(endpoint).await.map_err(context("create the subscriber's session"))?;

@@ -8,9 +8,9 @@
 //! 3. Each device receives a message.
 
 use broker_core::codec::QoS;
-use broker_core::codec::packet::Publish;
+use broker_core::codec::packet::Connect;
 use futures_util::future::try_join_all;
-use quorate_loadgen::{BenchClient, EXTRA_FILES, Endpoint};
+use quorate_loadgen::{BenchClient, ClientEvent, ClientTiming, EXTRA_FILES, Endpoint, WorkloadClient};
 use quorate_node::os::limits::open_files;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 pub(super) const PHASE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The number of sessions that are created concurrently.
 const SETUP_BATCH: usize = 64;
-const RECONNECT_DELAY: Duration = Duration::from_secs(1);
+const TIMING: ClientTiming = ClientTiming::new(Duration::from_secs(30), Duration::from_secs(1));
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
@@ -81,35 +81,35 @@ pub(crate) async fn run() -> io::Result<()> {
 }
 
 async fn create_session(endpoint: &Endpoint, device: u32, last_level: &str) -> io::Result<()> {
-    let mut client = connect(endpoint, device).await?;
+    let mut client = BenchClient::connect_with(endpoint, connect_packet(endpoint, device)).await?;
     client.subscribe(&format!("dev/{device}/{last_level}"), QoS::AtLeastOnce).await?;
     client.disconnect().await
 }
 
-async fn connect(endpoint: &Endpoint, device: u32) -> io::Result<BenchClient> {
-    BenchClient::connect(endpoint, format!("dev-{device}"), false).await
+fn connect_packet(endpoint: &Endpoint, device: u32) -> Connect {
+    endpoint.connect_packet(format!("dev-{device}"), false)
 }
 
 /// Keeps a device connected.
 async fn run_device(endpoint: Endpoint, device: u32, fleet: Rc<RefCell<Fleet>>) {
-    let on_message = |message: &Publish| {
-        fleet
-            .borrow_mut()
-            .served
-            .extend(message.topic.starts_with(&format!("dev/{device}/")).then_some(device));
-        Ok(())
-    };
+    let mut client = WorkloadClient::new(connect_packet(&endpoint, device), vec![endpoint], 0, TIMING);
     loop {
-        if let Ok(mut client) = connect(&endpoint, device).await {
-            fleet.borrow_mut().has_lost_session |= !client.session_present();
-            fleet.borrow_mut().connected.insert(device);
-            while client.receive_messages(on_message).await.is_ok() {}
-            fleet.borrow_mut().connected.remove(&device);
-            fleet.borrow_mut().disconnected.insert(device);
-        } else {
-            fleet.borrow_mut().refused.insert(device);
+        let (event, fleet) = (client.next_event(None).await, &mut *fleet.borrow_mut());
+        match event {
+            ClientEvent::Connected { session_present } => {
+                fleet.has_lost_session |= !session_present;
+                fleet.connected.insert(device);
+            }
+            ClientEvent::Message(message) if message.topic.starts_with(&format!("dev/{device}/")) => {
+                fleet.served.insert(device);
+            }
+            ClientEvent::ConnectFailed(_) => _ = fleet.refused.insert(device),
+            ClientEvent::Disconnected(_) => {
+                fleet.connected.remove(&device);
+                fleet.disconnected.insert(device);
+            }
+            _ => {}
         }
-        sleep(RECONNECT_DELAY).await;
     }
 }
 

@@ -5,7 +5,6 @@ pub(crate) mod devices;
 use super::fill::Publisher;
 use super::{mib, seconds};
 use crate::experiments::brokers::Brokers;
-use crate::experiments::cluster::start_settled;
 use crate::experiments::{Options, failed};
 use broker_core::codec::QoS;
 use devices::{Assignment, PHASE_TIMEOUT, Report};
@@ -57,7 +56,7 @@ async fn measure(
     last_level: &str,
 ) -> Result<[String; COLUMNS.len()], Failure> {
     let context = |action: &'static str| move |error| failed(action, error);
-    let nodes = start_settled(NODES, options.settle, "").await?;
+    let nodes = Brokers::start_settled(NODES, options.settle, "").await?;
     let processes = nodes.pids();
     let empty = nodes.largest(resident)?;
     let mut workers = Vec::new();
