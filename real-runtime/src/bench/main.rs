@@ -4,10 +4,11 @@
 mod args;
 mod experiments;
 
+use clap::Parser as _;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let args = args::parse();
+    let args = args::Args::parse();
     real_runtime::internal::commands::build_profile::note_unless_release();
     match experiments::run(&args) {
         Ok(()) => ExitCode::SUCCESS,

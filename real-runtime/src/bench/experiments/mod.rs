@@ -21,6 +21,7 @@ mod strace;
 mod timed;
 mod year;
 
+use crate::args::{Args, YearLength};
 use quorate_common::error::Failure;
 use quorate_common::secret::new_secret;
 use quorate_loadgen::progress::Progress;
@@ -29,108 +30,14 @@ use quorate_loadgen::{local_runtime, raise_file_limit};
 use quorate_node::auth::Passwords;
 use std::fmt::Display;
 use std::io::{self, Write as _};
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// The number of bytes in a mebibyte.
 const MIB: f64 = 1_048_576.0;
 
-/// The benchmark experiment to run.
-#[derive(Clone, Debug)]
-pub(crate) enum Experiment {
-    /// The cost per message and per idle connection, in Quorate and in other brokers.
-    Comparison,
-    /// The cost per message in each of Quorate's architectures.
-    Architectures,
-    /// Measures how misbehaving clients affect the broker and a well-behaved client.
-    Misuse,
-    /// The memory and disk usage of cluster members.
-    Members,
-    /// The throughput gain from a second I/O thread.
-    Cores,
-    /// Measures the cost of a large broker state, once for each of the given numbers of stored
-    /// messages.
-    LargeState(Vec<u32>),
-    /// Measures a backup and a restore, once for each of the given numbers of stored messages.
-    Backup(Vec<u32>),
-    /// Measures `quorate export`, once for each of the given numbers of recorded messages.
-    Export(Vec<u32>),
-    /// Measures the archive's queries for each of the given numbers of readings, and its cost for each reading.
-    Archive(Vec<u32>),
-    /// The cost of a delivery to a durable session, in Quorate and in other brokers.
-    Durable,
-    /// The cost and the latency of a sensor's reading, in Quorate and in the replicated peers.
-    Sensors {
-        /// The values of `latency_budget_ms`, each for a cluster of its own.
-        budgets_ms: Vec<u32>,
-        /// Another `quorate` executable to measure, with default settings.
-        baseline: Option<PathBuf>,
-        /// The length of each round.
-        time: Duration,
-        /// Whether each node has a modelled SD card.
-        has_sd_cards: bool,
-    },
-    /// The throughput of three and nine nodes under CPU quotas, with equal load for each node.
-    Scaling,
-    /// The system calls for an unbatched durable message on three nodes.
-    SystemCalls,
-    /// The measurements for the simulator's CPU model, as JSON.
-    Calibration,
-    /// Measures the queue of an offline subscriber, once for each of the given numbers of messages.
-    Backlog {
-        /// The numbers of messages.
-        counts: Vec<u32>,
-        /// The size of each payload, in bytes.
-        payload_bytes: usize,
-        /// The nodes' `protection.memory_max_mib`, which their peak memory must not exceed.
-        memory_max_mib: Option<u32>,
-    },
-    /// Compares the drain rates of the recorder and of a subscriber that stores nothing.
-    Recorder {
-        /// The number of queued readings.
-        messages: u32,
-        /// The size of each payload, in bytes.
-        payload_bytes: usize,
-    },
-    /// Measures the simultaneous reconnect of this many devices with durable sessions.
-    Storm(u32),
-    /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
-    StormWorker,
-    /// The CPU time of the core's thread for a TLS connect.
-    Handshakes {
-        /// Another `quorate` executable to measure.
-        baseline: Option<PathBuf>,
-    },
-    /// The time until devices with generated passwords publish after a restart of all nodes.
-    PowerCut {
-        /// The number of devices.
-        devices: usize,
-        /// Another `quorate` executable to measure.
-        baseline: Option<PathBuf>,
-    },
-    /// Runs a sensor lab with TLS, passwords, a bridge, groups and presence through `kill -9`, a hung disk, a
-    /// frozen node, a rolling restart and a power cut, and checks the outcome.
-    Lab {
-        /// The number of devices.
-        devices: usize,
-        /// The time limit for a PUBACK, and for a device to publish again after a failover.
-        deadline: Duration,
-        /// The file for the measurements that validate the simulator's CPU model.
-        json: Option<PathBuf>,
-    },
-    /// Runs three nodes with shifted clocks through the faults of a year, and checks the outcome, the alerts
-    /// and the growth of memory and disk.
-    Year {
-        /// Whether the date advances by many days at a time, and two phases are left out.
-        is_short: bool,
-    },
-}
-
-/// The command-line options of the `bench` binary.
+/// The command-line options that all experiments share.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
-    /// The experiment to run.
-    pub(crate) experiment: Experiment,
     /// The number of rounds. Each round runs every workload on every broker.
     pub(crate) rounds: usize,
     /// The number of deliveries per workload and round.
@@ -141,8 +48,6 @@ pub(crate) struct Options {
     pub(crate) settle: Duration,
     /// Measure only the brokers, architectures or scenarios whose name contains this string.
     pub(crate) only: Option<String>,
-    /// The Markdown file whose benchmark section is replaced with the results.
-    pub(crate) write: Option<PathBuf>,
 }
 
 impl Options {
@@ -152,55 +57,55 @@ impl Options {
     }
 }
 
-/// Runs the experiment and prints its results.
+/// Runs the experiment that `args` selects, and prints its results.
 ///
 /// # Errors
 /// If a broker does not start, a message is lost, or the results cannot be written.
-pub(crate) fn run(options: &Options) -> Result<(), Failure> {
+pub(crate) fn run(args: &Args) -> Result<(), Failure> {
     raise_file_limit()?;
-    let runtime = local_runtime()?;
-    let text = match &options.experiment {
-        Experiment::Comparison => comparison::run(options, &runtime),
-        Experiment::Architectures => architectures::run(options, &runtime),
-        Experiment::Misuse => misuse::run(options, &runtime),
-        Experiment::Members => members::run(options, &runtime),
-        Experiment::Cores => cores::run(options),
-        Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
-        Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
-        Experiment::Export(sizes) => export::run(options, sizes),
-        Experiment::Archive(sizes) => runtime.block_on(large_state::archive::run(options, sizes)),
-        Experiment::Durable => runtime.block_on(timed::durable::run(options)),
-        Experiment::Sensors { budgets_ms, baseline, time, has_sd_cards } => {
-            let baseline = baseline.as_deref();
-            runtime.block_on(timed::sensors::run(options, budgets_ms, baseline, *time, *has_sd_cards))
+    let (runtime, options) = (local_runtime()?, &args.options());
+    let (payload_bytes, executable) = (args.payload_bytes as usize, args.executable.as_deref());
+    let text = match args {
+        Args { misuse: true, .. } => misuse::run(options, &runtime),
+        Args { held: Some(counts), .. } => large_state::run(options, counts, &runtime),
+        Args { backup: Some(counts), .. } => large_state::backup::run(options, counts, &runtime),
+        Args { export: Some(sizes), .. } => export::run(options, sizes),
+        Args { archive: Some(sizes), .. } => runtime.block_on(large_state::archive::run(options, sizes)),
+        Args { durable: true, .. } => runtime.block_on(timed::durable::run(options)),
+        Args { sensors: true, latency_budget_ms, sd_card, .. } => {
+            let (baseline, time) = (args.baseline.as_deref(), Duration::from_secs(args.seconds.into()));
+            runtime.block_on(timed::sensors::run(options, latency_budget_ms, baseline, time, *sd_card))
         }
-        Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
-        Experiment::SystemCalls => runtime.block_on(timed::system_calls::run(options)),
-        Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),
-        Experiment::Backlog { counts, payload_bytes, memory_max_mib } => {
-            runtime.block_on(large_state::backlog::run(options, counts, *payload_bytes, *memory_max_mib))
+        Args { syscalls: true, .. } => runtime.block_on(timed::system_calls::run(options)),
+        Args { scaling: true, .. } => runtime.block_on(timed::scaling::run(options)),
+        Args { calibrate: true, .. } => runtime.block_on(timed::calibration::run(options)),
+        Args { backlog: Some(counts), .. } => {
+            runtime.block_on(large_state::backlog::run(options, counts, payload_bytes, args.memory_max_mib))
         }
-        Experiment::Recorder { messages, payload_bytes } => {
-            runtime.block_on(large_state::backlog::recorder::run(options, *messages, *payload_bytes))
+        Args { recorder: Some(messages), .. } => {
+            runtime.block_on(large_state::backlog::recorder::run(options, *messages, payload_bytes))
         }
-        Experiment::Year { is_short } => runtime.block_on(year::run(*is_short)),
-        Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
-        Experiment::Lab { devices, deadline, json } => {
-            runtime.block_on(lab::run(options, *devices, *deadline, json.as_deref()))
+        Args { year: Some(length), .. } => runtime.block_on(year::run(*length == YearLength::Short)),
+        Args { storm: Some(devices), .. } => runtime.block_on(large_state::storm::run(options, *devices)),
+        Args { handshakes: true, .. } => runtime.block_on(handshakes::run(options, executable)),
+        Args { power_cut: Some(devices), .. } => {
+            runtime.block_on(power_cut::run(*devices as usize, executable))
         }
-        Experiment::Handshakes { baseline } => {
-            runtime.block_on(handshakes::run(options, baseline.as_deref()))
-        }
-        Experiment::PowerCut { devices, baseline } => {
-            runtime.block_on(power_cut::run(*devices, baseline.as_deref()))
-        }
-        Experiment::StormWorker => {
+        Args { storm_worker: true, .. } => {
             let result = runtime.block_on(large_state::storm::devices::run());
             return result.map_err(|error| failed("run the devices", error));
         }
+        Args { lab: Some(devices), .. } => {
+            let deadline = Duration::from_secs(args.deadline.into());
+            runtime.block_on(lab::run(options, *devices as usize, deadline, args.lab_json.as_deref()))
+        }
+        Args { cores: true, .. } => cores::run(options),
+        Args { members: true, .. } => members::run(options, &runtime),
+        Args { architectures: true, .. } => architectures::run(options, &runtime),
+        _ => comparison::run(options, &runtime),
     }?;
     writeln!(io::stdout(), "{text}").map_err(|error| failed("write to standard output", error))?;
-    options.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))
+    args.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))
 }
 
 /// Runs `work`, and fails if a stop signal arrives first.
