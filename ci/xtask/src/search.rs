@@ -169,7 +169,6 @@ fn report_line<'a>(output: &'a str, failure: &Failure) -> &'a str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files;
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
