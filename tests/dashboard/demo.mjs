@@ -84,7 +84,7 @@ async function present(tab, url, demo) {
   assert.equal(await tab.value(`document.querySelector(".outage, .stopped")`), null, "two nodes suffice");
   await press(tab, `Pause node ${(Number(node) % 3) + 1}`);
   await page.shows("Stopped: no quorum. Sensors hold");
-  await tab.until(`${part("ownership", "rect.outage")} !== null`, "the chart shows the outage");
+  await tab.until(`${part("ownership", ".chart .outage")} !== null`, "the chart shows the outage");
   assert.equal(await tab.value(part("routes", ":is(.outage, .stopped)")), null, "routes needs no quorum");
   await press(tab, "Heal");
   await tab.until(`${part("ownership", ".stopped")} === null`, "the quorum is back");

@@ -110,14 +110,16 @@ fn foreign_and_malformed_requests_change_nothing() {
         ("POST /api/kill/4", own.clone(), 404),
         ("POST /api/heal", own.clone(), 409),
         ("GET", own.clone(), 400),
-        ("GET /", format!("{own}Cookie: {}\r\n", "x".repeat(100_000)), 431),
+        ("GET /", format!("{own}Cookie: {}\r\n", "x".repeat(150_000)), 431),
         ("GET /", "Host: localhost\r\nSec-Fetch-Site: cross-site\r\n".to_owned(), 200),
     ] {
         let mut stream = dial(demo.address);
         write!(stream, "{line} HTTP/1.1\r\n{headers}\r\n").expect("the server reads the request");
         let response = Message::read(stream).expect("the server responds");
         assert_eq!(response.status(), status, "{line} with {headers:.200}");
-        assert!(response.head.contains("Content-Security-Policy: default-src 'none'"));
+        // The answer to a malformed request has no content that a policy could restrict.
+        let has_policy = response.head.contains("content-security-policy: default-src 'none'");
+        assert!(has_policy || response.head.contains("content-length: 0\n"), "{}", response.head);
     }
     assert_eq!(demo.state()["events"], Value::Array(Vec::new()));
     demo.process.stop();

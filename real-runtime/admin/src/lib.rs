@@ -10,7 +10,7 @@ extern crate quorate_madsim as tokio;
 pub mod admin_api;
 pub mod admin_client;
 pub mod alerts;
-mod dashboard;
+pub mod dashboard;
 pub mod discovery;
 mod metrics;
 pub mod rejoin;

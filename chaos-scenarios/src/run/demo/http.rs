@@ -1,16 +1,24 @@
-//! Serves the page, `GET /api/state`, and a POST route for each action. A connection carries one request,
-//! and no request has a body.
+//! Serves the page, `GET /api/state`, and a POST route for each action. A connection carries one request.
 
 use super::controls::Action;
 use super::state::Demo;
-use httparse::{EMPTY_HEADER, Request, Status};
+use hyper::body::Incoming;
+use hyper::header::{
+    ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS,
+};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{HeaderMap, Method, Request, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use quorate_admin::dashboard;
 use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
 use quorate_node::transport::host_header::literal_host;
 use std::cell::RefCell;
+use std::future::ready;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{copy, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
@@ -18,24 +26,23 @@ use tokio::time::{sleep, timeout};
 const CONNECTIONS_MAX: usize = 64;
 /// The limit on a request's head. Browsers add the cookies of all other servers on `localhost`.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-const HEADERS_MAX: usize = 100;
 const CONNECTION_LIFETIME_MAX: Duration = Duration::from_secs(30);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The headers of every response. The policy allows no external resources, inline code or framing.
-const HEADERS: &str = "Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; \
-                       connect-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'; \
-                       form-action 'none'; require-trusted-types-for 'script'\r\n\
-                       X-Content-Type-Options: nosniff\r\nCache-Control: no-store\r\nConnection: close\r\n";
+/// Allows no external resources, inline code or framing.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+                      img-src data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'; \
+                      require-trusted-types-for 'script'";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// The path, media type and content of each file of the page.
+/// The path, media type and content of each file of the page. The page also uses the dashboard's uPlot.
 const FILES: [(&str, &str, &str); 6] = [
-    ("/", "text/html", include_str!("page/index.html")),
-    ("/style.css", "text/css", include_str!("page/style.css")),
-    ("/app.js", "text/javascript", include_str!("page/app.js")),
-    ("/chart.js", "text/javascript", include_str!("page/chart.js")),
-    ("/diagram.js", "text/javascript", include_str!("page/diagram.js")),
-    ("/dom.js", "text/javascript", include_str!("page/dom.js")),
+    ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
+    ("/style.css", "text/css; charset=utf-8", include_str!("page/style.css")),
+    ("/app.js", SCRIPT, include_str!("page/app.js")),
+    ("/chart.js", SCRIPT, include_str!("page/chart.js")),
+    ("/diagram.js", SCRIPT, include_str!("page/diagram.js")),
+    ("/dom.js", SCRIPT, include_str!("page/dom.js")),
 ];
 
 /// Serves the connections of `listener` until its task is aborted.
@@ -55,58 +62,50 @@ pub(super) async fn serve(listener: TcpListener, demo: Rc<RefCell<Demo>>) {
 }
 
 async fn answer(mut stream: TcpStream, demo: Rc<RefCell<Demo>>) -> io::Result<()> {
-    let (mut head, mut buffer) = (Vec::new(), [0; 4 << 10]);
-    let response = loop {
-        match stream.read(&mut buffer).await? {
-            0 => return Ok(()),
-            count => head.extend_from_slice(&buffer[..count]),
-        }
-        let mut headers = [EMPTY_HEADER; HEADERS_MAX];
-        let mut request = Request::new(&mut headers);
-        match request.parse(&head) {
-            Ok(Status::Complete(_)) => break route(&request, &mut demo.borrow_mut()),
-            Ok(Status::Partial) if head.len() < HEAD_BYTES_MAX => {}
-            Ok(Status::Partial) => {
-                break text("431 Request Header Fields Too Large", "the head is too large");
-            }
-            Err(error) => break text("400 Bad Request", &error.to_string()),
-        }
-    };
-    stream.write_all(response.as_bytes()).await?;
-    stream.shutdown().await?;
+    let service = service_fn(|request| ready(route(&request, &mut demo.borrow_mut())));
+    let served = http1::Builder::new()
+        .keep_alive(false)
+        .half_close(true)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(&mut stream), service)
+        .await;
     // Closing with unread input would reset the connection, which could discard the response.
-    while stream.read(&mut buffer).await? > 0 {}
-    Ok(())
+    copy(&mut stream, &mut sink()).await?;
+    served.map_err(io::Error::other)
 }
 
-fn route(request: &Request<'_, '_>, demo: &mut Demo) -> String {
-    let target = request.path.unwrap_or_default();
-    let path = target.split_once('?').map_or(target, |(path, _)| path);
-    if let Err(reason) = check_origin(request, path) {
-        return text("403 Forbidden", reason);
+fn route(request: &Request<Incoming>, demo: &mut Demo) -> hyper::http::Result<Response<String>> {
+    let path = request.uri().path();
+    if let Err(reason) = check_origin(request.headers(), path) {
+        return text(StatusCode::FORBIDDEN, reason);
     }
-    let file = FILES.iter().find(|(name, ..)| *name == path);
+    let own_file = FILES.iter().find(|(name, ..)| *name == path).map(|file| (file.1, file.2));
+    let file = own_file.or_else(|| dashboard::asset(path).filter(|_| path.starts_with("/page/vendor/")));
     let action = Action::all().find(|action| path.strip_prefix("/api/") == Some(&action.path()));
-    match (request.method.unwrap_or_default(), file, action) {
-        ("GET", Some((_, media_type, content)), _) => respond("200 OK", media_type, content),
-        ("GET", ..) if path == "/api/state" => {
-            respond("200 OK", "application/json", &demo.to_json().to_string())
+    match (request.method(), file, action) {
+        (&Method::GET, Some((media_type, content)), _) => {
+            respond(StatusCode::OK, media_type, content.to_owned())
         }
-        ("POST", _, Some(action)) => match demo.act(action) {
-            Ok(()) => text("200 OK", "done"),
-            Err(reason) => text("409 Conflict", reason),
+        (&Method::GET, ..) if path == "/api/state" => {
+            respond(StatusCode::OK, "application/json", demo.to_json().to_string())
+        }
+        (&Method::POST, _, Some(action)) => match demo.act(action) {
+            Ok(()) => text(StatusCode::OK, "done"),
+            Err(reason) => text(StatusCode::CONFLICT, reason),
         },
-        (_, _, Some(_)) => text("405 Method Not Allowed\r\nAllow: POST", "an action needs POST"),
-        _ => text("404 Not Found", "not found; the page is at /"),
+        (_, _, Some(_)) => {
+            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "an action needs POST")?;
+            response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+            Ok(response)
+        }
+        _ => text(StatusCode::NOT_FOUND, "not found; the page is at /"),
     }
 }
 
 /// Refuses the requests that a page of another site can make a browser send.
-fn check_origin(request: &Request<'_, '_>, path: &str) -> Result<(), &'static str> {
-    let values = |name: &'static str| {
-        let headers = request.headers.iter().filter(move |header| header.name.eq_ignore_ascii_case(name));
-        headers.map(|header| str::from_utf8(header.value).unwrap_or_default())
-    };
+fn check_origin(headers: &HeaderMap, path: &str) -> Result<(), &'static str> {
+    let values =
+        |name: &'static str| headers.get_all(name).iter().map(|value| value.to_str().unwrap_or_default());
     // Any other name may be a foreign site that resolves to this host (DNS rebinding).
     let is_local = |host: &str| matches!(literal_host(host), Some("127.0.0.1" | "localhost"));
     let host = values("host").next().filter(|_| values("host").all(is_local));
@@ -118,14 +117,16 @@ fn check_origin(request: &Request<'_, '_>, path: &str) -> Result<(), &'static st
     if is_own_origin && is_own_site { Ok(()) } else { Err("requests from another origin are refused") }
 }
 
-fn text(status: &str, line: &str) -> String {
-    respond(status, "text/plain", &format!("{line}\n"))
+fn text(status: StatusCode, line: &str) -> hyper::http::Result<Response<String>> {
+    respond(status, "text/plain; charset=utf-8", format!("{line}\n"))
 }
 
-fn respond(status: &str, media_type: &str, body: &str) -> String {
-    format!(
-        "HTTP/1.1 {status}\r\n{HEADERS}Content-Type: {media_type}; charset=utf-8\r\n\
-         Content-Length: {}\r\n\r\n{body}",
-        body.len()
-    )
+fn respond(status: StatusCode, media_type: &str, body: String) -> hyper::http::Result<Response<String>> {
+    Response::builder()
+        .status(status)
+        .header(CONTENT_TYPE, media_type)
+        .header(CONTENT_SECURITY_POLICY, POLICY)
+        .header(X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .header(CACHE_CONTROL, "no-store")
+        .body(body)
 }

@@ -87,7 +87,7 @@ const FILES: &[File] = files! {
 
 /// Returns the media type and content for a request path such as `/page/style.css`. `/` maps to
 /// `index.html`.
-pub(crate) fn asset(path: &str) -> Option<(&'static str, &'static str)> {
+pub fn asset(path: &str) -> Option<(&'static str, &'static str)> {
     let requested = if path == "/" { "index.html" } else { path.strip_prefix("/page/")? };
     FILES.iter().find(|(name, ..)| *name == requested).map(|(_, media_type, content)| (*media_type, *content))
 }
