@@ -10,7 +10,6 @@ pub mod address;
 pub mod admin_types;
 pub mod backup_directory;
 pub mod calendar;
-#[path = "chart.rs"]
 pub mod chart;
 pub mod config;
 pub mod duration;

@@ -1,4 +1,4 @@
-//! Writes the SVG elements of all charts. The caller chooses the layout.
+//! Writes the SVG elements of charts and maps. The caller chooses the layout.
 //!
 //! Text is escaped. A `style` is a list of attributes, and is written as it is.
 
@@ -49,11 +49,9 @@ impl Svg {
             &format!("<rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{height:.1}\" {style}/>");
     }
 
-    /// Adds a dot with a vertical error bar from `low` to `high`, and ends the line of the source.
-    pub fn point(&mut self, x: f64, y: f64, (low, high): (f64, f64), colour: &str) {
-        self.0 += &format!("<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"3.5\" fill=\"{colour}\"/>");
-        self.path(&format!("M{x:.1} {low:.1}V{high:.1}"), &stroke(colour));
-        self.0.push('\n');
+    /// Adds a circle, and ends the line of the source.
+    pub fn circle(&mut self, x: f64, y: f64, radius: f64, style: &str) {
+        self.0 += &format!("<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius}\" {style}/>\n");
     }
 
     /// Returns the source of the image.

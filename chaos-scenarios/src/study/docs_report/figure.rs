@@ -1,10 +1,14 @@
 //! The definitions in `docs/report/figures.toml`, and the check of their claims.
 
-use super::data::{Data, estimate};
-use super::svg::{self, Bar, BarPanel, Curve, CurvePanel, CurveStyle};
+use super::data::{Data, estimate, format_number};
+use crate::study::experiment::page::short;
 use crate::study::experiment::{Estimate, Variant};
+use quorate_common::chart::{self, Axis, Medium, Point, Series, Shape};
 use serde::Deserialize;
 use serde_json::Value;
+
+/// The dash patterns of successive curves, which distinguish them without colour.
+const DASHES: [&str; 6] = ["3 4", "none", "12 5", "12 4 3 4", "6 3", "20 4"];
 
 /// A chart, whose panels share their series.
 #[derive(Deserialize)]
@@ -20,6 +24,7 @@ pub(super) struct Figure {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Panel {
+    /// At most two lines.
     title: String,
     /// The data query that selects the panel's rows. Each series appends its own words.
     query: String,
@@ -34,39 +39,140 @@ struct Panel {
     claims: Vec<String>,
 }
 
+/// The axes and annotations of a figure of curves.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CurveStyle {
+    /// The field or metric on the horizontal axis.
+    x: String,
+    /// The label of that axis.
+    label: String,
+    /// Whether the vertical axis is logarithmic.
+    #[serde(default)]
+    logarithmic: bool,
+    /// The position and the label of a vertical line.
+    event: Option<(f64, String)>,
+    /// The point of each curve that gets a square, counted from 1.
+    marked_point: Option<usize>,
+}
+
+/// The data of one series in one panel.
+struct Values<'a> {
+    label: &'a str,
+    colour: &'static str,
+    /// Whether real nodes were measured. A bar is then drawn as an outline.
+    is_measured: bool,
+    /// The position and the value of each row. A bar has one row.
+    points: Vec<(f64, Estimate)>,
+}
+
 impl Figure {
     /// Renders the figure as SVG, and appends the claims that the data does not support to `refuted`.
     pub(super) fn render(&self, data: &Data, refuted: &mut Vec<String>) -> Result<String, String> {
-        let (mut bar_panels, mut curve_panels) = (Vec::new(), Vec::new());
-        for panel in &self.panels {
-            let (mut bars, mut curves) = (Vec::new(), Vec::new());
-            for (index, (label, words)) in self.series.iter().enumerate() {
-                let query = format!("{} {words}", panel.query);
-                let rows = if self.curves.is_some() { data.rows(&query)? } else { vec![data.row(&query)?] };
-                let (last, colour) = (rows[rows.len() - 1], colour(rows[0], index));
-                let is_measured = last["source"] == "real";
-                bars.push(Bar { label, colour, is_measured, estimate: estimate(last, &panel.metric)? });
-                if let Some(CurveStyle { x, .. }) = &self.curves {
-                    let point = |row: &Value| Ok((estimate(row, x)?.mean, estimate(row, &panel.metric)?));
-                    let points = rows.into_iter().map(point).collect::<Result<_, String>>()?;
-                    curves.push(Curve { label, colour, points });
-                }
-            }
+        let all = self.panels.iter().map(|panel| Ok((panel, self.values(panel, data)?)));
+        let all: Vec<_> = all.collect::<Result<_, String>>()?;
+        let mut drawn = Vec::new();
+        for (panel, values) in &all {
             let of = |label: &str| {
-                bars.iter()
-                    .find(|bar| bar.label == label && bar.estimate.margin.is_some())
-                    .map(|bar| bar.estimate)
+                let (_, last) = values.iter().find(|series| series.label == label)?.points.last()?;
+                last.margin.map(|_| *last)
             };
             for claim in panel.claims.iter().filter(|claim| holds(claim, of) != Some(true)) {
                 refuted.push(format!("{}: {claim}", panel.title.replace('\n', " ")));
             }
-            bar_panels.push(BarPanel { title: &panel.title, unit: &panel.unit, bars });
-            curve_panels.push(CurvePanel { title: &panel.title, metric: &panel.metric, curves });
+            // Curves of the same metric share a scale, and so do bars with the same unit.
+            let peers = all.iter().filter(|(other, _)| match self.curves {
+                Some(_) => other.metric == panel.metric,
+                None => other.unit == panel.unit,
+            });
+            let points = peers.flat_map(|(_, values)| values).flat_map(|series| &series.points);
+            let axis = self.value_axis(points.map(|(_, value)| *value));
+            drawn.push(match &self.curves {
+                Some(style) => panel.curves(values, axis, style),
+                None => panel.bars(values, axis, drawn.is_empty()),
+            });
         }
-        Ok(self
-            .curves
-            .as_ref()
-            .map_or_else(|| svg::bars(&bar_panels), |style| svg::curves(&curve_panels, style)))
+        Ok(chart::svg(&drawn, "", Medium::Slide))
+    }
+
+    fn values(&self, panel: &Panel, data: &Data) -> Result<Vec<Values<'_>>, String> {
+        let point = |row: &&Value| {
+            let x = self.curves.as_ref().map(|style| estimate(row, &style.x)).transpose()?;
+            Ok((x.map_or(0.0, |x| x.mean), estimate(row, &panel.metric)?))
+        };
+        let all = self.series.iter().enumerate().map(|(index, (label, words))| {
+            let query = format!("{} {words}", panel.query);
+            let rows = if self.curves.is_some() { data.rows(&query)? } else { vec![data.row(&query)?] };
+            let points = rows.iter().map(point).collect::<Result<_, String>>()?;
+            Ok(Values {
+                label,
+                colour: colour(rows[0], index),
+                is_measured: rows[0]["source"] == "real",
+                points,
+            })
+        });
+        all.collect()
+    }
+
+    fn value_axis(&self, values: impl Iterator<Item = Estimate>) -> Axis {
+        if self.curves.as_ref().is_some_and(|style| style.logarithmic) {
+            let tick = |exponent| format_number(10_f64.powi(exponent));
+            return Axis::decades("", values.map(|value| value.mean.log10()), tick);
+        }
+        // An interval of few runs can be so wide that it would flatten the chart. The end of the axis clips it.
+        Axis::from_zero("", values.map(|value| value.high().min(value.mean * 1.5)).fold(0.0, f64::max), short)
+    }
+}
+
+impl Panel {
+    fn curves(&self, values: &[Values<'_>], y: Axis, style: &CurveStyle) -> chart::Panel {
+        let scaled = |value: f64| if style.logarithmic { value.log10() } else { value };
+        let point = |(number, &(x, value)): (usize, &(f64, Estimate))| Point {
+            interval: Some((scaled(value.low()), scaled(value.high()))),
+            is_highlighted: style.marked_point == Some(number),
+            ..Point::new(x, scaled(value.mean))
+        };
+        let series = values.iter().zip(DASHES.iter().cycle()).map(|(curve, dashes)| Series {
+            dashes,
+            points: (1..).zip(&curve.points).map(point).collect(),
+            ..Series::new(curve.label, curve.colour)
+        });
+        let x_max = values.iter().flat_map(|curve| &curve.points).map(|(x, _)| *x).fold(0.0, f64::max);
+        let (title, x) = (self.title.clone(), Axis::from_zero(&style.label, x_max, short));
+        chart::Panel {
+            title,
+            x,
+            y,
+            shape: Shape::Lines,
+            series: series.collect(),
+            event: style.event.clone(),
+        }
+    }
+
+    /// All panels have the same bars, so only the first `has_labels`.
+    fn bars(&self, values: &[Values<'_>], x: Axis, has_labels: bool) -> chart::Panel {
+        let rows = || values.iter().zip(0..).map(|(bar, row)| (-f64::from(row), bar));
+        let ticks = rows().filter(|_| has_labels).map(|(y, bar)| (y, bar.label.to_owned())).collect();
+        let y = Axis { label: String::new(), min: 0.5 - values.len() as f64, max: 0.5, ticks };
+        let series = rows().map(|(y, bar)| {
+            let (_, value) = bar.points[0];
+            Series {
+                is_hollow: bar.is_measured,
+                points: vec![Point {
+                    interval: Some((value.low(), value.high())),
+                    ..Point::new(value.mean, y)
+                }],
+                ..Series::new(&(format_number(value.mean) + &self.unit), bar.colour)
+            }
+        });
+        chart::Panel {
+            title: self.title.clone(),
+            x,
+            y,
+            shape: Shape::Bars,
+            series: series.collect(),
+            event: None,
+        }
     }
 }
 

@@ -13,7 +13,6 @@ mod pages;
 mod pairs;
 mod runs;
 mod security;
-mod svg;
 mod timeline;
 mod validation;
 

@@ -4,7 +4,7 @@ use super::table::{self, grouped};
 use crate::plan::Workload;
 use crate::results::Comparison;
 use crate::run::stats::histogram;
-use quorate_common::chart::{Axis, Chart, Line, Medium, svg};
+use quorate_common::chart::{Axis, Medium, Panel, Point, Series, Shape, svg};
 use quorate_common::svg::escape;
 
 /// The highest percentile in the latency chart, as a number of nines (4 is 99.99%).
@@ -14,13 +14,13 @@ const NINES: u32 = 4;
 const POINTS: u32 = 20;
 
 /// The colour and dash pattern of each broker's lines. The dashes distinguish them without colour.
-const LINE_STYLES: [(&str, Option<&str>); 6] = [
-    ("#2f6fb2", None),
-    ("#c4591b", Some("7 3")),
-    ("#2e8b57", Some("2 3")),
-    ("#8a4fb0", Some("10 3 2 3")),
-    ("#a08000", Some("4 2")),
-    ("#b03050", Some("1 2")),
+const LINE_STYLES: [(&str, &str); 6] = [
+    ("#2f6fb2", "none"),
+    ("#c4591b", "7 3"),
+    ("#2e8b57", "2 3"),
+    ("#8a4fb0", "10 3 2 3"),
+    ("#a08000", "4 2"),
+    ("#b03050", "1 2"),
 ];
 
 const STYLE: &str = "\
@@ -43,8 +43,8 @@ pub(crate) fn html(comparisons: &[Comparison]) -> String {
     for comparison in comparisons {
         out += &format!("<h2>{}</h2>\n", escape(&comparison.plan.to_string()));
         out += &rows(comparison);
-        out += &svg(&[latencies(comparison)], Medium::Html);
-        out += &svg(&[throughput(comparison)], Medium::Html);
+        out += &svg(&[latencies(comparison)], "", Medium::Html);
+        out += &svg(&[throughput(comparison)], "", Medium::Html);
     }
     out
 }
@@ -64,7 +64,7 @@ fn rows(comparison: &Comparison) -> String {
 }
 
 /// The chart of latency by percentile. Both axes are logarithmic.
-fn latencies(comparison: &Comparison) -> Chart<'_> {
+fn latencies(comparison: &Comparison) -> Panel {
     let lines = comparison.brokers.iter().enumerate().map(|(broker, (name, rounds))| {
         let mut merged = histogram();
         for results in rounds {
@@ -75,24 +75,20 @@ fn latencies(comparison: &Comparison) -> Chart<'_> {
             let us = merged.value_at_quantile(1.0 - 10_f64.powf(-nines)).min(merged.max());
             (nines, (us.max(1) as f64).log10())
         });
-        line(broker, name, points.collect())
+        line(broker, name, points)
     });
-    let lines: Vec<Line<'_>> = lines.collect();
-    let y = Axis::decades(
-        "latency",
-        lines.iter().flat_map(|line| &line.points).map(|point| point.1),
-        latency_label,
-    );
+    let lines: Vec<Series> = lines.collect();
+    let y = Axis::decades("", lines.iter().flat_map(|line| &line.points).map(|point| point.y), latency_label);
     let names = ["0 %", "90 %", "99 %", "99.9 %", "99.99 %"];
     let ticks = (0..).zip(names).map(|(nines, name)| (f64::from(nines), name.to_owned())).collect();
     let x = Axis { label: "percentile".to_owned(), min: 0.0, max: f64::from(NINES), ticks };
-    Chart { x, y, lines }
+    Panel { title: "latency".to_owned(), x, y, shape: Shape::Lines, series: lines, event: None }
 }
 
 /// A data series in the style of the broker with the index `broker`.
-fn line(broker: usize, name: &str, points: Vec<(f64, f64)>) -> Line<'_> {
+fn line(broker: usize, name: &str, points: impl Iterator<Item = (f64, f64)>) -> Series {
     let (colour, dashes) = LINE_STYLES[broker % LINE_STYLES.len()];
-    Line { name, colour, dashes, width: 2.0, points }
+    Series { dashes, points: points.map(|(x, y)| Point::new(x, y)).collect(), ..Series::new(name, colour) }
 }
 
 /// The tick label for 10 to the power of `power` microseconds.
@@ -105,26 +101,29 @@ fn latency_label(power: i32) -> String {
     format!("{} {unit}", 10_f64.powi(power - unit_power))
 }
 
-fn throughput(comparison: &Comparison) -> Chart<'_> {
+fn throughput(comparison: &Comparison) -> Panel {
     let lines = comparison.brokers.iter().enumerate().flat_map(|(broker, (name, rounds))| {
         rounds.iter().map(move |results| {
             // Extend the first interval back to time 0.
             let first = results.intervals.first().map(|interval| (0.0, interval.per_second));
             let rest = results.intervals.iter().map(|interval| (interval.at_s, interval.per_second));
-            line(broker, name, first.into_iter().chain(rest).collect())
+            line(broker, name, first.into_iter().chain(rest))
         })
     });
-    let lines: Vec<Line<'_>> = lines.collect();
-    let max = lines.iter().flat_map(|line| &line.points).map(|(_, height)| *height).fold(0.0, f64::max);
-    let label = match comparison.plan.workload {
+    let lines: Vec<Series> = lines.collect();
+    let max = lines.iter().flat_map(|line| &line.points).map(|point| point.y).fold(0.0, f64::max);
+    let title = match comparison.plan.workload {
         Workload::Connect | Workload::Idle => "connections per second",
         _ => "messages per second",
     };
-    Chart {
+    Panel {
+        title: title.to_owned(),
         x: Axis::from_zero("seconds", comparison.plan.time.as_secs_f64(), |at| {
             ((at * 10.0).round() / 10.0).to_string()
         }),
-        y: Axis::from_zero(label, max, |at| grouped(at as u64)),
-        lines,
+        y: Axis::from_zero("", max, |at| grouped(at as u64)),
+        shape: Shape::Lines,
+        series: lines,
+        event: None,
     }
 }
