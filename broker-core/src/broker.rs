@@ -74,35 +74,49 @@ pub struct Node {
 /// # Errors
 /// If the recovered data cannot be read. Nothing is modified in that case.
 pub fn open(setup: Setup, recovered: Recovered, now: Instant) -> Result<Node, OpenError> {
-    open_as(FeatureLevel::NEWEST, setup, recovered, now)
+    open_with(OpenOptions::default(), setup, recovered, now)
 }
 
-/// Opens a node that behaves like a build whose highest feature level is `max_level`: it reads,
-/// writes and sends no newer formats. The simulator uses this to test mixed-version clusters.
+/// The choices of [`open_with`].
+#[derive(Clone, Copy, Debug)]
+pub struct OpenOptions {
+    /// The node behaves like a build with this highest feature level: it reads, writes and sends no newer
+    /// formats. The simulator uses this to test mixed-version clusters. A federated node ignores it.
+    pub max_level: FeatureLevel,
+    /// The shard key and the placement policy of a new cluster.
+    pub founding_key: FoundingKey,
+    /// Makes the node federated. It then stores all its data locally, like a standalone node, and forwards
+    /// publishes to the members of [`Setup::cluster`].
+    pub federation: Option<Federation>,
+}
+
+impl Default for OpenOptions {
+    fn default() -> Self {
+        OpenOptions {
+            max_level: FeatureLevel::NEWEST,
+            founding_key: FoundingKey::WHOLE_TOPIC,
+            federation: None,
+        }
+    }
+}
+
+/// Like [`open`], with other than the default `options`.
 ///
 /// Below [`FeatureLevel::OLDEST_SERVED`], this is no model of an older release: its peers refuse a member, and a
 /// standalone node only applies its entries at that level.
 ///
 /// # Errors
-/// As for [`open`], and if the data has a higher feature level.
-pub fn open_as(
-    max_level: FeatureLevel,
+/// As for [`open`], and if the data has a higher feature level than [`OpenOptions::max_level`].
+pub fn open_with(
+    options: OpenOptions,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
 ) -> Result<Node, OpenError> {
-    open_with_key(max_level, FoundingKey::WHOLE_TOPIC, setup, recovered, now)
-}
-
-/// Like [`open_as`], with the shard key for a new cluster.
-#[doc(hidden)]
-pub fn open_with_key(
-    max_level: FeatureLevel,
-    key: FoundingKey,
-    setup: Setup,
-    recovered: Recovered,
-    now: Instant,
-) -> Result<Node, OpenError> {
+    let OpenOptions { max_level, founding_key: key, federation } = options;
+    if let Some(federation) = federation {
+        return open_federated(federation, setup, recovered, now);
+    }
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
         Some(cluster) => open_member(max_level, key, setup, cluster, &recovered, now),
@@ -116,12 +130,7 @@ pub fn open_with_key(
     Ok(node)
 }
 
-/// Opens a federated node. It stores all its data locally, like a standalone node, and forwards
-/// publishes to the members of [`Setup::cluster`] as configured by `federation`.
-///
-/// # Errors
-/// As for [`open`].
-pub fn open_federated(
+fn open_federated(
     federation: Federation,
     setup: Setup,
     recovered: Recovered,
@@ -158,8 +167,7 @@ fn open_member(
         limits: QueueLimits::from(&setup.limits),
         snapshot_log_bytes: setup.snapshot_log_bytes,
     };
-    let mut routing =
-        Ownership::open_with_key(max_level, key, member, recovered, now).map_err(OpenError::Member)?;
+    let mut routing = Ownership::open(max_level, key, member, recovered, now).map_err(OpenError::Member)?;
     let rng =
         Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.boot_epoch()));
     let mut gateway = Gateway::new(setup.limits, id_ranges, rng);
@@ -223,7 +231,7 @@ fn open_standalone_parts(
     dropped.into_iter().for_each(|event| gateway.record(event));
     let standalone = StandaloneState { machine: state, last, log_bytes, snapshot_bytes };
     let mut routing =
-        Centralized::new_as(max_level, standalone, setup.durability, setup.snapshot_log_bytes, now);
+        Centralized::new(max_level, standalone, setup.durability, setup.snapshot_log_bytes, now);
     if is_federated {
         routing.mark_federated();
     }

@@ -7,7 +7,6 @@ use crate::membership::IdentityMismatch;
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde::Serialize;
-use std::fmt;
 
 /// An event emitted by the core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -362,7 +361,7 @@ pub enum Event {
 }
 
 /// The identity of a client, as far as it is known.
-#[derive(Clone, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClientIdentity {
     /// Its address.
     pub peer: String,
@@ -370,14 +369,6 @@ pub struct ClientIdentity {
     pub client_id: Option<ByteString>,
     /// Its user name.
     pub user: Option<ByteString>,
-}
-
-// Simulator traces hash this output, so it keeps the type's released name.
-impl fmt::Debug for ClientIdentity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ClientIdentity { peer, client_id, user } = self;
-        f.debug_struct("Who").field("peer", peer).field("client_id", client_id).field("user", user).finish()
-    }
 }
 
 /// The kind of a client incident.
@@ -419,13 +410,8 @@ pub enum DropReason {
 }
 
 impl DropReason {
-    /// Iterates over all drop reasons.
-    pub fn all() -> impl Iterator<Item = DropReason> {
-        DropReason::ALL.into_iter().chain([DropReason::InTransit])
-    }
-
-    /// The drop reasons of version 0.1.0. [`DropReason::all`] also has the later ones.
-    pub const ALL: [DropReason; 9] = [
+    /// All drop reasons.
+    pub const ALL: [DropReason; 10] = [
         DropReason::Expired,
         DropReason::QueueFull,
         DropReason::SlowConsumer,
@@ -435,6 +421,7 @@ impl DropReason {
         DropReason::RetainedFull,
         DropReason::NoRoom,
         DropReason::Apart,
+        DropReason::InTransit,
     ];
 
     /// Returns the machine-readable name of the reason.

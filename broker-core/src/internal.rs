@@ -2,11 +2,10 @@
 //!
 //! **Not covered by the compatibility promise:** anything here may change in any commit.
 
-/// The records of devices and topics, and the detailed trace.
+/// The records of devices and topics.
 pub mod activity {
     pub use crate::activity::*;
     pub use crate::broker::diagnostics::Diagnostics;
-    pub use crate::view::trace::{TraceEntries, TraceEntry};
 }
 
 /// Administrative commands and the replicated settings.

@@ -70,9 +70,9 @@ fn cluster_delivers_whatever_a_single_node_delivers() {
 
 #[test]
 fn comparison_finds_messages_that_only_the_cluster_drops() {
-    let short_queues = |setup: Setup, recovered, now| {
+    let short_queues = |options, setup: Setup, recovered, now| {
         let limits = Limits { queue_messages_max: 1, inflight_max: 1, ..setup.limits };
-        Production.open(Setup { limits, ..setup }, recovered, now)
+        Production.open(options, Setup { limits, ..setup }, recovered, now)
     };
     let architecture = architectures::find("single-log").expect("the check exists").kind;
     let lines =
@@ -95,9 +95,9 @@ fn twin_runs_have_the_same_outcomes() {
 
 #[test]
 fn twins_find_a_limit_that_only_the_cluster_has() {
-    let one_subscription = |setup: Setup, recovered, now| {
+    let one_subscription = |options, setup: Setup, recovered, now| {
         let limits = Limits { subscriptions_max: 1, ..setup.limits };
-        Production.open(Setup { limits, ..setup }, recovered, now)
+        Production.open(options, Setup { limits, ..setup }, recovered, now)
     };
     let architecture = architectures::find("ownership").expect("the check exists").kind;
     let mut reports = (0..20)

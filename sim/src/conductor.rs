@@ -28,9 +28,6 @@ use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use sans_io_sim::fault::FaultId;
 pub use sans_io_sim::fault::{LinkFaults, NodeFaults};
-/// The former names of [`LinkFaults`] and [`NodeFaults`].
-#[doc(hidden)]
-pub use sans_io_sim::fault::{LinkFaults as PeerWeather, NodeFaults as Ground};
 use sans_io_sim::world::{Due, FaultPhase};
 use std::collections::BTreeMap;
 
@@ -154,16 +151,6 @@ impl Conductor {
     #[doc(hidden)]
     pub fn leaders(&self) -> &BTreeMap<ShardId, NodeId> {
         &self.view.leaders
-    }
-
-    /// The scenario.
-    pub fn scenario(&self) -> &Scenario {
-        &self.scenario
-    }
-
-    /// The time at which [`Conductor::advance`] next has work.
-    pub fn next_at(&self) -> Option<Instant> {
-        self.context.next_at().map(time::to_core)
     }
 
     /// Whether the run is over: all faults have ended and the clients are idle, or its time is up.

@@ -54,11 +54,6 @@ impl SimDisk {
         self.medium.set_capacity(bytes);
     }
 
-    /// See [`disk::Disk::set_writes_fail`].
-    pub fn set_writes_fail(&self, fail: bool) {
-        self.medium.set_writes_fail(fail);
-    }
-
     /// See [`disk::Disk::set_syncs_fail`].
     pub fn set_syncs_fail(&self, fail: bool) {
         self.medium.set_syncs_fail(fail);
@@ -67,16 +62,6 @@ impl SimDisk {
     /// See [`disk::Disk::rot`].
     pub fn rot(&self, name: &str, offset: u64, mask: u8) -> bool {
         self.medium.rot(name, offset, mask)
-    }
-
-    /// See [`disk::Disk::wipe`].
-    pub fn wipe(&self) {
-        self.medium.wipe();
-    }
-
-    /// See [`disk::Disk::rot_random`].
-    pub fn rot_random(&self, prefix: &str, rng: &mut Rng) -> Option<(String, u64)> {
-        self.medium.rot_random(prefix, &mut to_engine_rng(rng))
     }
 
     /// See [`disk::Disk::counters`].

@@ -12,9 +12,8 @@ mod admin;
 mod backup;
 mod bridge;
 mod display;
-mod index;
 mod packet;
-pub(crate) mod properties;
+mod properties;
 mod socket;
 mod state_violation;
 
@@ -23,7 +22,6 @@ pub use backup::{BackupEvent, Damage, ReportedLosses, RestoreRun, SalvageReport}
 pub use bridge::{BridgeEvent, DeadLetterFate};
 #[doc(hidden)]
 pub use display::group_name;
-pub use index::{Connection, Index, Session};
 pub use packet::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Tag,
     Unsubscribe, Version, Will,
@@ -311,19 +309,9 @@ impl History {
         self.records.push(Record { at, what });
     }
 
-    /// Connections and sessions of the run.
-    pub fn index(&self) -> Index<'_> {
-        Index::new(self)
-    }
-
     /// The records that concern `client`.
     pub fn of_client(&self, client: ClientNo) -> impl Iterator<Item = &Record> {
         self.records.iter().filter(move |record| record.what.client() == Some(client))
-    }
-
-    /// The time at which all faults ended for good, if the run got that far.
-    pub fn healed_at(&self) -> Option<Instant> {
-        self.records.iter().find(|record| matches!(record.what, What::Healed)).map(|record| record.at)
     }
 
     /// The broker's own events. Empty for a third-party broker.

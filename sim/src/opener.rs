@@ -1,9 +1,9 @@
 //! Selects the broker core that the simulated nodes run.
 
-use broker_core::internal::architecture::ownership::FoundingKey;
+use broker_core::broker::{self, OpenOptions};
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
-use broker_core::{Broker, FeatureLevel, Federation, Setup};
+use broker_core::{Broker, Setup};
 
 /// A factory for the broker core of a node: the production core, or a core with a seeded bug.
 #[doc(alias = "Factory")]
@@ -12,60 +12,27 @@ pub trait Opener {
     ///
     /// # Errors
     /// A message that says why the core cannot start from the recovered data.
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String>;
-
-    /// Opens a broker core that emulates an older version, whose newest feature level is `program`.
-    /// Implementations that have no feature levels ignore `program`.
-    ///
-    /// # Errors
-    /// As [`Opener::open`].
-    fn open_as(
+    fn open(
         &self,
-        program: FeatureLevel,
+        options: OpenOptions,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let _ = program;
-        self.open(setup, recovered, now)
-    }
-
-    /// Opens a core that is part of a federation.
-    ///
-    /// # Errors
-    /// As [`Opener::open`]. The default implementation reports that federation is not supported.
-    fn open_federated(
-        &self,
-        federation: Federation,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let _ = (federation, setup, recovered, now);
-        Err("this core does not support federation".to_owned())
-    }
-
-    /// Like [`Opener::open_as`], and also sets the topic levels by which a new cluster selects a shard.
-    #[doc(hidden)]
-    fn open_with_key(
-        &self,
-        program: FeatureLevel,
-        key: FoundingKey,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let _ = key;
-        self.open_as(program, setup, recovered, now)
-    }
+    ) -> Result<Box<dyn Broker>, String>;
 }
 
 impl<F> Opener for F
 where
-    F: Fn(Setup, Recovered, Instant) -> Result<Box<dyn Broker>, String>,
+    F: Fn(OpenOptions, Setup, Recovered, Instant) -> Result<Box<dyn Broker>, String>,
 {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self(setup, recovered, now)
+    fn open(
+        &self,
+        options: OpenOptions,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        self(options, setup, recovered, now)
     }
 }
 
@@ -74,40 +41,14 @@ where
 pub struct Production;
 
 impl Opener for Production {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    fn open_as(
+    fn open(
         &self,
-        program: FeatureLevel,
+        options: OpenOptions,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        self.open_with_key(program, FoundingKey::WHOLE_TOPIC, setup, recovered, now)
-    }
-
-    fn open_with_key(
-        &self,
-        program: FeatureLevel,
-        key: FoundingKey,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let broker = broker_core::broker::open_with_key(program, key, setup, recovered, now);
-        Ok(Box::new(broker.map_err(|error| error.to_string())?))
-    }
-
-    fn open_federated(
-        &self,
-        federation: Federation,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let broker = broker_core::broker::open_federated(federation, setup, recovered, now);
+        let broker = broker::open_with(options, setup, recovered, now);
         Ok(Box::new(broker.map_err(|error| error.to_string())?))
     }
 }

@@ -83,7 +83,7 @@ pub struct Stats {
 }
 
 impl Outcome {
-    /// Converts the engine's result into the released types.
+    /// Converts the engine's result.
     pub(crate) fn from_engine(scenario: &Scenario, run: Run<What>, crash: Option<String>) -> Self {
         let records: Vec<Record> =
             run.history.into_iter().filter_map(|entry| to_record(scenario, entry)).collect();

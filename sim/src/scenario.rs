@@ -20,9 +20,6 @@ pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights,
 pub use fault::{Direction, Fault, FaultKind};
 pub use options::BrokerOption;
 pub use sans_io_sim::world::LinkConfig;
-/// The former name of [`LinkConfig`].
-#[doc(hidden)]
-pub use sans_io_sim::world::LinkConfig as PeerRoads;
 pub(crate) use sites::Sites;
 pub use step::{Action, Milestone, Misdeed, PublishSpec, Step, StepId, When};
 

@@ -118,10 +118,11 @@ fn written(qos: Qos, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, 
     scenario.phases.safety_ms = 6_000 + PAUSE_MS * u64::from(MESSAGES);
 
     let nodes = RefCell::new(BTreeMap::new());
-    let open = |setup: Setup, recovered: Recovered, now: Instant| {
+    let open = |options, setup: Setup, recovered: Recovered, now: Instant| {
         let written = Rc::new(RefCell::new(Written::default()));
         nodes.borrow_mut().insert(setup.node, written.clone());
-        let core = broker_core::broker::open(setup, recovered, now).map_err(|error| error.to_string())?;
+        let core = broker_core::broker::open_with(options, setup, recovered, now)
+            .map_err(|error| error.to_string())?;
         Ok(Box::new(RecordingCore { core: Box::new(core), written }) as Box<dyn Broker>)
     };
     // Stop before the heal, which would reconnect the subscriber.

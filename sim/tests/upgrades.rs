@@ -1,6 +1,7 @@
 //! Upgrades: nodes that start with an older binary, and are later restarted with the current
 //! binary.
 
+use broker_core::broker::OpenOptions;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -20,19 +21,15 @@ const UPGRADE: FaultKind = FaultKind::Upgrade { node: NODE, orderly: true };
 struct RecordingOpener(RefCell<Vec<FeatureLevel>>);
 
 impl Opener for RecordingOpener {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    fn open_as(
+    fn open(
         &self,
-        program: FeatureLevel,
+        options: OpenOptions,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        self.0.borrow_mut().push(program);
-        Production.open_as(program, setup, recovered, now)
+        self.0.borrow_mut().push(options.max_level);
+        Production.open(options, setup, recovered, now)
     }
 }
 

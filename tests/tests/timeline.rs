@@ -52,7 +52,7 @@ fn failure_page() -> (String, String) {
     let (scenario, replay) = (&case.scenario, "chaos replay </script>");
     let verdict = format!("{} is violated", judged.finding().expect("the run violates an invariant").name);
     let report = Report { scenario, outcome: &outcome, trial: &judged, reduced: None, replay, commit: None };
-    (report.page(), verdict)
+    (report.page(None), verdict)
 }
 
 /// Runs the browser on the page with the option `option`, and returns its output.

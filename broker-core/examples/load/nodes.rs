@@ -10,7 +10,7 @@ use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::{Recovered, WalOptions};
-use broker_core::{Broker, ClusterSetup, Durability, FeatureLevel, Input, Setup, broker};
+use broker_core::{Broker, ClusterSetup, Durability, Input, Setup, broker};
 
 /// Opens `count` nodes on empty disks. Returns each with the inputs that link it to the others.
 pub(crate) fn open(
@@ -38,9 +38,9 @@ pub(crate) fn open(
             WalOptions::SEGMENT_BYTES,
             setup.cluster.as_ref().map_or(1, |cluster| cluster.shards),
         );
-        let mut node =
-            broker::open_with_key(FeatureLevel::NEWEST, key, setup, Recovered::default(), Instant::ZERO)
-                .expect("an empty disk opens");
+        let open_options = broker::OpenOptions { founding_key: key, ..broker::OpenOptions::default() };
+        let mut node = broker::open_with(open_options, setup, Recovered::default(), Instant::ZERO)
+            .expect("an empty disk opens");
         Diagnostics::of(&mut node).expect("a node has diagnostics").record_activity(1, TABLE_BYTES_MAX);
         node.annotate_messages(MessageOptions::default());
         // Segments are sealed as in production. Their writes never complete, so they stay in memory.

@@ -26,11 +26,6 @@ impl<K: Ord, V> BoxedMap<K, V> {
         self.0.get_mut(key).map(|value| &mut **value)
     }
 
-    /// Whether the map contains `key`.
-    pub fn contains_key(&self, key: &K) -> bool {
-        self.0.contains_key(key)
-    }
-
     /// Inserts a value for `key`, and returns the previous value.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.0.insert(key, Box::new(value)).map(|value| *value)
@@ -44,11 +39,6 @@ impl<K: Ord, V> BoxedMap<K, V> {
     /// The number of entries.
     pub fn len(&self) -> usize {
         self.0.len()
-    }
-
-    /// Whether the map is empty.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
     }
 
     /// Iterates over the keys in ascending order.

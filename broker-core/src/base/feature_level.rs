@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// A feature level. Each level includes all lower levels.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FeatureLevel(u16);
 
 impl FeatureLevel {
@@ -168,14 +168,6 @@ impl Default for FeatureLevel {
     /// The level assumed for a peer or stored value that specifies none.
     fn default() -> Self {
         FeatureLevel::FIRST
-    }
-}
-
-// Prints `Level(n)`, the type's former name, because the simulator's trace hashes depend on this
-// output.
-impl fmt::Debug for FeatureLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Level").field(&self.0).finish()
     }
 }
 

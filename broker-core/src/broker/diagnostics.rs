@@ -7,7 +7,6 @@ use crate::api::Broker;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::base::ids::ConnId;
 use crate::event::ClientIdentity;
-use crate::view::trace::TraceEntries;
 
 /// Borrows the diagnostic state of a node.
 pub struct Diagnostics<'n>(&'n mut Node);
@@ -50,11 +49,6 @@ impl<'n> Diagnostics<'n> {
     /// Replaces the text `why` of an incident of this turn with `explained`, which adds the driver's cause.
     pub fn explain(self, identity: &ClientIdentity, why: &str, explained: &str) {
         self.0.gateway.explain_incident(identity, why, explained);
-    }
-
-    /// Like [`Broker::take_traced`], with the details.
-    pub fn take_trace(self) -> TraceEntries {
-        self.0.gateway.take_trace()
     }
 }
 

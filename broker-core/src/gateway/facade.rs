@@ -1,4 +1,4 @@
-//! The gateway's accessors and forwarding methods. Most are released public API; none holds logic.
+//! The gateway's accessors and forwarding methods. None holds logic.
 
 use super::Gateway;
 use super::connection::ConnState;
@@ -14,7 +14,6 @@ use crate::base::timers::Timers;
 use crate::event::Event;
 use crate::message::Message;
 use crate::topic::TopicFilter;
-use crate::view::trace::TraceEntries;
 use crate::view::{ClientOrder, ClientView, Counters, ListPage, ListQuery, TraceBatch, TraceFilter};
 use bytestring::ByteString;
 
@@ -70,11 +69,6 @@ impl Gateway {
     /// Returns the number of connections, including those still in their handshake.
     pub fn len(&self) -> usize {
         self.conns.len()
-    }
-
-    /// Whether there is no connection in any state.
-    pub fn is_empty(&self) -> bool {
-        self.conns.len() == 0
     }
 
     /// Whether connection `id` exists in any state, including the handshake.
@@ -165,12 +159,6 @@ impl Gateway {
         self.shared.turn.stats.on_peer_down(peer);
     }
 
-    /// Records the replication latency of an entry that was proposed at `proposed_at` and is now
-    /// committed.
-    pub fn note_replicated(&mut self, proposed_at: Instant) {
-        self.turn().note_replicated(proposed_at);
-    }
-
     /// Iterates over the topic filters of the connected clean sessions, one for each subscription.
     pub fn clean_filters(&self) -> impl Iterator<Item = &TopicFilter> {
         self.conns.clients().flat_map(|(_, connected)| connected.subscriptions.keys())
@@ -188,10 +176,6 @@ impl Gateway {
 
     /// Takes the packets traced since the last call.
     pub fn take_traced(&mut self) -> TraceBatch {
-        self.take_trace().into_batch()
-    }
-
-    pub(crate) fn take_trace(&mut self) -> TraceEntries {
         self.shared.tracer.take()
     }
 

@@ -103,22 +103,8 @@ impl Hub {
     }
 
     /// Fills `found` with one route for each connection that receives `message`, ordered by
-    /// connection. A No Local subscription does not match its own client's publishes.
-    /// \[MQTT-3.8.3-3\]
+    /// connection. Skips the subscriptions for which `excludes` returns true.
     pub fn routes(
-        &self,
-        message: &Message,
-        (shard, path): (ShardId, DeliveryPath),
-        is_publisher: impl Fn(ConnId) -> bool,
-        found: &mut Vec<Route>,
-    ) {
-        let excludes =
-            |conn, subscription: &Subscription| subscription.options.no_local && is_publisher(conn);
-        self.routes_without(message, (shard, path), excludes, found);
-    }
-
-    /// Like `routes`, but skips the subscriptions for which `excludes` returns true.
-    pub fn routes_without(
         &self,
         message: &Message,
         (shard, path): (ShardId, DeliveryPath),

@@ -51,6 +51,9 @@ pub struct TracedPacket {
     /// The message, if the packet is a PUBLISH.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub message: Option<TracedMessage>,
+    /// The parameters of CONNECT, the topic filters, or the cause of a denial, refusal or close.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
 }
 
 /// The message of a PUBLISH.
@@ -77,41 +80,6 @@ pub struct TraceBatch {
     pub packets: Vec<TracedPacket>,
     /// The number of further matching packets that were omitted.
     pub left_out: u64,
-}
-
-/// A [`TracedPacket`], which cannot get new fields, with an explanation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct TraceEntry {
-    /// The packet.
-    #[serde(flatten)]
-    pub packet: TracedPacket,
-    /// The parameters of CONNECT, the topic filters, or the cause of a denial, refusal or close.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub detail: Option<String>,
-}
-
-/// A [`TraceBatch`] with explanations.
-#[derive(Debug, Default)]
-pub struct TraceEntries {
-    /// The entries, oldest first.
-    pub entries: Vec<TraceEntry>,
-    /// The number of further matching entries that were omitted.
-    pub left_out: u64,
-}
-
-impl TraceEntries {
-    /// The entries of a core that gives no explanations.
-    pub fn from_batch(TraceBatch { packets, left_out }: TraceBatch) -> Self {
-        let entries = packets.into_iter().map(|packet| TraceEntry { packet, detail: None }).collect();
-        TraceEntries { entries, left_out }
-    }
-
-    pub(crate) fn into_batch(self) -> TraceBatch {
-        TraceBatch {
-            packets: self.entries.into_iter().map(|entry| entry.packet).collect(),
-            left_out: self.left_out,
-        }
-    }
 }
 
 fn as_text<S: serde::Serializer>(topic: &TopicName, serializer: S) -> Result<S::Ok, S::Error> {

@@ -3,7 +3,7 @@
 use super::disk::Disk;
 use super::{Observed, Schedule, Storage, Testbed};
 use broker_core::auth::Decision;
-use broker_core::broker::{self, Node, OpenError};
+use broker_core::broker::{self, Node, OpenError, OpenOptions};
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::internal::bridge::BridgePort;
@@ -37,10 +37,12 @@ impl Testbed {
         let (setup, storage) = (self.config.setup(node, seed, self.wall_of(node)), self.config.storage);
         let recovered = self.host(node).disk.open(NodeId(node), storage);
         let config = &self.config;
-        let mut opened = match config.federation {
-            Some(federation) => broker::open_federated(federation, setup, recovered, self.now),
-            None => broker::open_with_key(config.max_level, config.key, setup, recovered, self.now),
-        }?;
+        let options = OpenOptions {
+            max_level: config.max_level,
+            founding_key: config.key,
+            federation: config.federation,
+        };
+        let mut opened = broker::open_with(options, setup, recovered, self.now)?;
         config.messages.iter().for_each(|options| opened.annotate_messages(options.clone()));
         if let Some(wal) = &mut self.hosts[node as usize - 1].disk.wal {
             let options = BacklogOptions {

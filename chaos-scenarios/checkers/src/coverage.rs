@@ -57,29 +57,31 @@ const PACKETS: [&str; 26] = [
     "sent garbage",
 ];
 
-/// The start of the keys in [`Coverage::faults`] that hold latency histograms.
-pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
-
-/// The prefix of the keys in [`Coverage::faults`] that count the cases which a checker verified or exempted.
-pub(crate) const CASES_PREFIX: &str = "cases: ";
-
-/// The key in [`Coverage::faults`] that counts the exempt losses.
-pub(crate) const LOSSES_KEY: &str = "exempt losses";
-
-/// The prefix of the keys in [`Coverage::faults`] that count the features and faults which took effect.
-#[doc(hidden)]
-pub const EFFECTS_PREFIX: &str = "effects";
+/// Counts in rows and columns, each with a name.
+pub type CountTable = BTreeMap<String, BTreeMap<String, u64>>;
 
 /// The coverage of one run, or of many runs together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// The count of each packet type. Refusals and errors are listed with their reason code.
     pub packets: BTreeMap<String, u64>,
-    /// For each fault kind, how often it began in each protocol phase. The map also stores latency histograms
-    /// under keys that start with `latency: `, each checker's counts of verified and exempt cases under keys
-    /// that start with `cases: `, the missing deliveries under `exempt losses`, and the features that took
-    /// effect under keys that start with `effects`.
-    pub faults: BTreeMap<String, BTreeMap<String, u64>>,
+    /// For each fault kind, how often it began in each protocol phase.
+    pub faults: CountTable,
+    /// For each latency, its histogram.
+    #[serde(default)]
+    pub latencies: CountTable,
+    /// For each checker and kind of case, the numbers of judged and exempt cases.
+    #[serde(default)]
+    pub cases: CountTable,
+    /// The missing deliveries, by their exemption.
+    #[serde(default)]
+    pub losses: BTreeMap<String, u64>,
+    /// The features and fault classes that took effect, each with its number of runs.
+    #[serde(default)]
+    pub effects: BTreeMap<String, u64>,
+    /// The number of runs in which two of the `effects` occurred together. The row has the lesser name.
+    #[serde(default)]
+    pub pairs: CountTable,
 }
 
 impl Coverage {
@@ -113,34 +115,45 @@ impl Coverage {
     /// Adds the coverage of `other`. Returns whether any of it was new.
     pub fn join(&mut self, other: &Coverage) -> bool {
         let before = self.breadth();
-        for (name, count) in &other.packets {
-            *self.packets.entry(name.clone()).or_default() += count;
-        }
-        for (fault, phases) in &other.faults {
-            let known = self.faults.entry(fault.clone()).or_default();
-            for (phase, count) in phases {
-                *known.entry(phase.clone()).or_default() += count;
-            }
-        }
+        add_counts(&mut self.packets, &other.packets);
+        add_counts(&mut self.losses, &other.losses);
+        add_counts(&mut self.effects, &other.effects);
+        add_table(&mut self.faults, &other.faults);
+        add_table(&mut self.latencies, &other.latencies);
+        add_table(&mut self.cases, &other.cases);
+        add_table(&mut self.pairs, &other.pairs);
         self.breadth() > before
     }
 
     /// The number of distinct packet types, plus the number of distinct pairs of fault kind and protocol
     /// phase.
     fn breadth(&self) -> usize {
-        let is_fault = |name: &str| {
-            ![HISTOGRAM_PREFIX, CASES_PREFIX, LOSSES_KEY, EFFECTS_PREFIX]
-                .iter()
-                .any(|it| name.starts_with(it))
-        };
-        let faults = self.faults.iter().filter(|(name, _)| is_fault(name));
-        self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
+        self.packets.len() + self.faults.values().map(BTreeMap::len).sum::<usize>()
+    }
+
+    /// Iterates over all counts.
+    pub fn counts(&self) -> impl Iterator<Item = u64> {
+        let Coverage { packets, faults, latencies, cases, losses, effects, pairs } = self;
+        let rows = [faults, latencies, cases, pairs].into_iter().flat_map(BTreeMap::values);
+        rows.chain([packets, losses, effects]).flat_map(BTreeMap::values).copied()
     }
 
     /// The packet types that never occurred.
     pub fn packets_missing(&self) -> impl Iterator<Item = &'static str> + '_ {
         let has = |name: &str| self.packets.keys().any(|known| known.starts_with(name));
         PACKETS.into_iter().filter(move |name| !has(name))
+    }
+}
+
+fn add_counts(total: &mut BTreeMap<String, u64>, counts: &BTreeMap<String, u64>) {
+    for (name, count) in counts {
+        *total.entry(name.clone()).or_default() += count;
+    }
+}
+
+fn add_table(total: &mut CountTable, table: &CountTable) {
+    for (name, row) in table {
+        add_counts(total.entry(name.clone()).or_default(), row);
     }
 }
 

@@ -2,11 +2,8 @@
 //!
 //! The deadline of a single run must allow for the slowest possible election. Bounds on percentiles over many
 //! runs are tighter, so they reveal a slowdown that never misses that deadline.
-//!
-//! Each distribution is a histogram in [`Coverage::faults`], under a key that names no fault. It is
-//! therefore merged and saved with the coverage, in the released format.
 
-use crate::coverage::{Coverage, HISTOGRAM_PREFIX};
+use crate::coverage::Coverage;
 use crate::model::availability::{Availability, Effect, Leadership, Scope, Target, Term, before};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model};
@@ -47,15 +44,11 @@ const CONNACK_TIME: Metric = Metric { name: "time to CONNACK", unit: "µs", boun
 const ACK_TIME: Metric = Metric { name: "time to PUBACK or PUBREC", unit: "µs", bounds: [u64::MAX; 2] };
 
 impl Metric {
-    fn key(&self) -> String {
-        format!("{HISTOGRAM_PREFIX}{}", self.name)
-    }
-
     /// Counts a sample in the bucket of its value, rounded up to two significant digits.
     fn add(&self, coverage: &mut Coverage, value: u128) {
         let step = 10_u128.pow(value.max(10).ilog10() - 1);
         let bucket = value.next_multiple_of(step).to_string();
-        *coverage.faults.entry(self.key()).or_default().entry(bucket).or_default() += 1;
+        *coverage.latencies.entry(self.name.to_owned()).or_default().entry(bucket).or_default() += 1;
     }
 }
 
@@ -77,7 +70,7 @@ impl Distribution {
     }
 
     fn of(metric: Metric, coverage: &Coverage) -> Option<Self> {
-        let buckets = coverage.faults.get(&metric.key())?.iter();
+        let buckets = coverage.latencies.get(metric.name)?.iter();
         let mut buckets: Vec<(u64, u64)> =
             buckets.filter_map(|(value, count)| Some((value.parse().ok()?, *count))).collect();
         buckets.sort_unstable();

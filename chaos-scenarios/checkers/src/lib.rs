@@ -5,6 +5,7 @@
 //! compatibility promise.
 
 pub mod architectures;
+mod case_counter;
 pub mod checkers;
 pub mod coverage;
 pub mod impact;

@@ -1,7 +1,7 @@
 //! Counts the acknowledged messages that a run loses without violating an invariant, so that a passing
 //! verdict does not hide them.
 
-use crate::coverage::{Coverage, LOSSES_KEY};
+use crate::coverage::Coverage;
 use crate::model::{Expectation, Missing, Model, RecordIndex, SessionLifetime};
 use broker_core::event::{DropReason, Event};
 use sim::history::{Qos, Tag, What};
@@ -37,15 +37,17 @@ pub fn count(model: &Model<'_>, limitations: &BTreeMap<&str, &str>, coverage: &m
             .insert((owed.tag, owed.group.as_deref().unwrap_or(model.life(owed.life).client_id)), exemption);
     }
     for exemption in losses.into_values() {
-        *coverage.faults.entry(LOSSES_KEY.to_owned()).or_default().entry(exemption).or_default() += 1;
+        *coverage.losses.entry(exemption).or_default() += 1;
     }
 }
 
 /// Lists the losses that `coverage` holds, a line for each exemption. The text is empty without losses.
 pub fn describe(coverage: &Coverage) -> String {
-    let Some(losses) = coverage.faults.get(LOSSES_KEY) else { return String::new() };
+    if coverage.losses.is_empty() {
+        return String::new();
+    }
     let lines: String =
-        losses.iter().map(|(exemption, count)| format!("{count:>8}  {exemption}\n")).collect();
+        coverage.losses.iter().map(|(exemption, count)| format!("{count:>8}  {exemption}\n")).collect();
     format!("exempt losses (acknowledged messages, counted for each subscriber that missed them):\n{lines}")
 }
 

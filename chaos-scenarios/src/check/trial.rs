@@ -215,7 +215,7 @@ pub(crate) fn exempt_violations(
 fn judge_model(story: &ScenarioFamily, model: &Model<'_>, outcome: &Outcome) -> Trial {
     let scenario = model.scenario;
     let mut coverage = Coverage::of(scenario, &outcome.history);
-    let mut verdicts = checkers::judge_and_count(model, &mut coverage);
+    let mut verdicts = checkers::judge(model, &mut coverage);
     first_site::judge(model, &mut verdicts);
     let broken = verdicts.into_iter().filter_map(|(checker, verdict)| {
         let because = match verdict {

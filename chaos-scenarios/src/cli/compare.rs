@@ -11,7 +11,7 @@ use super::args::JobsArg;
 use super::parsers::{Defaulted, DefaultedParser, one_of, parse_shard};
 use super::print::{print, store};
 use crate::study::compare::{self, Estimated, Extent, Row, Table, Variant};
-use crate::study::deployment::{self, Comparison, Request, SiteModel};
+use crate::study::deployment::{self, Comparison, Deployment, Request};
 use crate::study::docs_report::{self, Part};
 use crate::study::experiment::{Costs, calibrated_costs, read_costs};
 use crate::study::sweep::Results;
@@ -213,7 +213,7 @@ impl Figures {
 
 fn measure(args: &CompareArgs) -> Result<Vec<Estimated<Row>>, String> {
     let extent = if args.quick { Extent::Quick } else { Extent::Full };
-    let settings = compare::settings_with_bridges(extent);
+    let settings = compare::settings(extent);
     let seeds = args.seeds.value;
     let bar = progress(settings.len() as u64 * seeds);
     let rows = compare::estimate(&settings, None, seeds, args.jobs.count()?, &mut || bar.inc(1));
@@ -224,9 +224,9 @@ fn measure(args: &CompareArgs) -> Result<Vec<Estimated<Row>>, String> {
 /// Simulates the deployments that files describe.
 fn simulate(args: &CompareArgs) -> Result<Comparison, String> {
     let files = args.deployment.iter();
-    let described: Vec<SiteModel> = files.map(|file| SiteModel::read(file)).collect::<Result<_, _>>()?;
+    let described: Vec<Deployment> = files.map(|file| Deployment::read(file)).collect::<Result<_, _>>()?;
     let sizes = &args.clients;
-    let deployments: Vec<SiteModel> = match sizes.is_empty() {
+    let deployments: Vec<Deployment> = match sizes.is_empty() {
         true => described,
         false => {
             let scaled =
@@ -235,7 +235,7 @@ fn simulate(args: &CompareArgs) -> Result<Comparison, String> {
         }
     };
     if !args.output.plot.is_empty() {
-        deployment::plotted_sizes(deployments.iter().map(|it| (&*it.deployment.name, it.deployment.size())))?;
+        deployment::plotted_sizes(deployments.iter().map(|it| (&*it.name, it.size())))?;
     }
     let request = Request {
         deployments,

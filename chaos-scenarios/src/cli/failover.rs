@@ -4,7 +4,7 @@ use super::print::print;
 use crate::check::model::Model;
 use crate::check::trial;
 use crate::generate::families;
-use crate::study::failover::{Failover, failovers_after, percentile};
+use crate::study::failover::{Failover, failovers, percentile};
 use broker_core::time::Duration;
 use clap::Args;
 use sim::history::NodeDown;
@@ -60,8 +60,8 @@ pub(crate) fn failover(args: &FailoverArgs) -> Result<u8, String> {
         let outcome = trial::perform(&scenario);
         simulated_ms += outcome.stats.simulated_ms;
         let model = Model::new(&scenario, &outcome.history);
-        crashes += killed.add(&failovers_after(&model, |why| matches!(why, NodeDown::Killed)));
-        crashes += without_power.add(&failovers_after(&model, |why| matches!(why, NodeDown::PowerLost)));
+        crashes += killed.add(&failovers(&model, |why| matches!(why, NodeDown::Killed)));
+        crashes += without_power.add(&failovers(&model, |why| matches!(why, NodeDown::PowerLost)));
     }
     let mut text = String::new();
     // Writing to a string cannot fail.

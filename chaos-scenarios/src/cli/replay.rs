@@ -67,14 +67,14 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<u8, String> {
         replay: &replay,
         commit: commit.as_deref(),
     };
-    store(args.timeline.as_deref(), || Ok(report.page_with(account.as_ref())))?;
+    store(args.timeline.as_deref(), || Ok(report.page(account.as_ref())))?;
     if args.payloads {
         let lines = first.history.records.iter().map(|record| format!("{record:#}\n"));
         print(&lines.collect::<String>())?;
     } else if args.history {
         print(&report::history(&first))?;
     }
-    print(&report.text_with_exemptions(account.as_ref(), &exempt))?;
+    print(&report.text(account.as_ref(), &exempt))?;
     let status = match again {
         Some((trace, lines)) if trace != first.trace => {
             let difference = subprocess::first_difference(&lines_of(first.events.as_deref()), &lines);

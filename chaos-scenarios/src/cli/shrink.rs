@@ -111,9 +111,9 @@ fn write(
         replay: &replay,
         commit: commit.as_deref(),
     };
-    let text = report.text_with(account.as_ref());
+    let text = report.text(account.as_ref(), &[]);
     write_file(&folder.join("report.txt"), &text)?;
-    write_file(&folder.join("timeline.html"), &report.page_with(account.as_ref()))?;
+    write_file(&folder.join("timeline.html"), &report.page(account.as_ref()))?;
     Ok((text, trial.ending()))
 }
 

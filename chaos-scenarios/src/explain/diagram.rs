@@ -8,7 +8,7 @@ use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, Input, Output, Setup};
 use sim::history::{Qos, Version};
-use sim::scenario::{Action, ClientSpec, PeerRoads, Phases, PublishSpec, Scenario, Span, When};
+use sim::scenario::{Action, ClientSpec, LinkConfig, Phases, PublishSpec, Scenario, Span, When};
 use sim::{Opener, Production, RunOptions};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -49,9 +49,9 @@ pub fn exchange(from: u64) -> String {
     let found = (from..from + 100).find_map(|seed| {
         let seen = Rc::new(RefCell::new(DiagramState::default()));
         let shared = seen.clone();
-        let open = move |setup: Setup, recovered: Recovered, now: Instant| {
+        let open = move |options, setup: Setup, recovered: Recovered, now: Instant| {
             let node = setup.node;
-            let core = Production.open(setup, recovered, now)?;
+            let core = Production.open(options, setup, recovered, now)?;
             Ok(Box::new(ObservedBroker { node, core, seen: shared.clone() }) as Box<dyn Broker>)
         };
         sim::run(&scenario(seed), &open, RunOptions::default());
@@ -64,7 +64,7 @@ pub fn exchange(from: u64) -> String {
 fn scenario(seed: u64) -> Scenario {
     let mut scenario = Scenario::cluster("diagram", seed, 3, 1, 3);
     scenario.topology.latency_us = Span { min: 200, max: 300 };
-    scenario.topology.peers = PeerRoads { latency_us: Span { min: 200, max: 300 }, ..PeerRoads::default() };
+    scenario.topology.peers = LinkConfig { latency_us: Span { min: 200, max: 300 }, ..LinkConfig::default() };
     for node in &mut scenario.topology.nodes {
         node.sync_us = Span { min: 900, max: 1_100 };
     }

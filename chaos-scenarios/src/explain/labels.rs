@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn every_label_belongs_to_an_existing_name() {
-        let mut names = [FaultKind::ALL_NAMES, &PHASES].concat();
+        let mut names = [FaultKind::NAMES, &PHASES].concat();
         names.extend(situations::names());
         names.extend(situations::names_of_cluster());
         for (name, _) in LABELS {

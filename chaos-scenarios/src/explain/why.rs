@@ -66,13 +66,6 @@ impl Why {
     }
 }
 
-/// The two consecutive measurements between which the failure rate of reseeded runs rises most. `None` if it
-/// rises by less than 40 percentage points. The rate may still be far from 100 % after that rise.
-pub fn decisive(chances: &[Chance]) -> Option<(Chance, Chance)> {
-    let (before, after) = decisive_window(&engine_chances(chances))?;
-    Some((from_engine(before), from_engine(after)))
-}
-
 fn engine_chances(chances: &[Chance]) -> Vec<search::Chance> {
     chances.iter().map(|it| search::Chance::new(to_engine(it.from), it.failed, it.runs)).collect()
 }

@@ -1,10 +1,10 @@
 //! Seeded bugs that wrap the core and can be enabled at run time, to demonstrate how a bug is found and
 //! explained. Seeded bugs inside the core are the patches in `chaos-scenarios/mistakes`.
 
-use broker_core::internal::architecture::ownership::FoundingKey;
+use broker_core::broker::OpenOptions;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
-use broker_core::{Broker, FeatureLevel, Federation, Input, Output, RoutingPolicy, Setup};
+use broker_core::{Broker, Input, Output, RoutingPolicy, Setup};
 use serde::{Deserialize, Serialize};
 use sim::{Opener, Production};
 
@@ -35,42 +35,20 @@ impl SeededBug {
 }
 
 impl Opener for SeededBug {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    fn open_as(
+    fn open(
         &self,
-        program: FeatureLevel,
+        mut options: OpenOptions,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        Ok(self.wrap(Production.open_as(program, setup, recovered, now)?, now))
-    }
-
-    fn open_with_key(
-        &self,
-        program: FeatureLevel,
-        key: FoundingKey,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        Ok(self.wrap(Production.open_with_key(program, key, setup, recovered, now)?, now))
-    }
-
-    fn open_federated(
-        &self,
-        mut federation: Federation,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        if *self == SeededBug::PassedOn && federation.policy == RoutingPolicy::Flooding {
+        if let Some(federation) = &mut options.federation
+            && *self == SeededBug::PassedOn
+            && federation.policy == RoutingPolicy::Flooding
+        {
             federation.policy = RoutingPolicy::Bridges;
         }
-        Ok(self.wrap(Production.open_federated(federation, setup, recovered, now)?, now))
+        Ok(self.wrap(Production.open(options, setup, recovered, now)?, now))
     }
 }
 

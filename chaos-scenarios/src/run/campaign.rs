@@ -1,7 +1,6 @@
 //! Campaigns: many seeds, run on several threads. Each run has its own simulated world. The results are
 //! merged in the order of the seeds, so they do not depend on the number of threads.
 
-pub mod pieces;
 mod summary;
 
 // Public only for the `chaos` command. These modules are not part of the stable API.

@@ -7,17 +7,16 @@ mod measure;
 pub(crate) mod restore;
 mod scenario;
 
-pub use crate::study::experiment::{Chart, FaultClass, Percentiles};
 #[doc(hidden)]
 pub use crate::study::experiment::{Costs, Estimated, Table, Variant, json_lines};
-pub use charts::charts;
+pub use crate::study::experiment::{FaultClass, Percentiles};
 #[doc(hidden)]
 pub use charts::tables;
 pub(crate) use charts::tabulated_settings;
 pub use measure::{Figures, Measured};
 
 use crate::study::experiment::{calibrated_costs, run_seeds};
-use chaos_checkers::architectures::{self, Architecture};
+use chaos_checkers::architectures;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -97,16 +96,8 @@ pub struct Row {
     pub figures: Figures,
 }
 
-/// The settings to be compared.
+/// The settings to be compared. The index of the variant `bridged` follows those of [`architectures::ALL`].
 pub fn settings(extent: Extent) -> Vec<Setting> {
-    let mut settings = settings_with_bridges(extent);
-    settings.retain(|setting| Variant(setting.architecture) != Variant::BRIDGED);
-    settings
-}
-
-/// Like [`settings`], with the variant `bridged`, whose index follows those of [`architectures::ALL`].
-#[doc(hidden)]
-pub fn settings_with_bridges(extent: Extent) -> Vec<Setting> {
     let mut settings = BTreeSet::from_iter(tabulated_settings());
     match extent {
         Extent::Quick => settings.retain(|setting| (3..=9).contains(&setting.nodes)),
@@ -126,17 +117,11 @@ pub fn settings_with_bridges(extent: Extent) -> Vec<Setting> {
     settings.into_iter().collect()
 }
 
-/// Runs each setting with `seeds` seeds on `jobs` threads. Calls `done` after each run.
+/// Runs each setting with `seeds` seeds on `jobs` threads, and calls `done` after each run. `costs_us` replaces
+/// the calibrated CPU costs.
 ///
-/// # Panics
+/// # Errors
 /// If a simulated node panics.
-pub fn compare(settings: &[Setting], seeds: u64, jobs: usize, mut done: impl FnMut()) -> Vec<Row> {
-    let rows = estimate(settings, None, seeds, jobs, &mut done).unwrap_or_else(|error| panic!("{error}"));
-    rows.into_iter().map(|estimated| estimated.row).collect()
-}
-
-/// Like [`compare`], with confidence intervals. `costs_us` replaces the calibrated CPU costs.
-#[doc(hidden)]
 pub fn estimate(
     settings: &[Setting],
     costs_us: Option<Costs>,
@@ -153,31 +138,6 @@ pub fn estimate(
         Estimated::new(Row { setting, figures: Figures::of(&runs) }, &samples)
     };
     Ok(settings.into_iter().zip(runs).map(row).collect())
-}
-
-/// Formats charts as tables for a terminal.
-pub fn table(charts: &[Chart]) -> String {
-    Table::text(&Table::from_charts(charts))
-}
-
-/// Formats charts as Markdown.
-pub fn markdown(charts: &[Chart]) -> String {
-    Table::markdown(&Table::from_charts(charts))
-}
-
-/// Formats charts as a self-contained HTML page. `command` is the command that generated the page.
-pub fn page(charts: &[Chart], command: &str) -> String {
-    Table::html(&Table::from_charts(charts), "", command)
-}
-
-impl Setting {
-    /// The architecture.
-    ///
-    /// # Panics
-    /// If there is no architecture at that index.
-    pub fn of(&self) -> &'static Architecture {
-        Variant(self.architecture).architecture()
-    }
 }
 
 /// Stores an architecture by its name, because the indexes change when an architecture is added.
@@ -204,7 +164,7 @@ mod tests {
         let architecture =
             architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
         let setting = Setting { architecture, trouble, ..BASELINE };
-        compare(&[setting], 2, 2, || {}).remove(0).figures
+        estimate(&[setting], None, 2, 2, &mut || {}).expect("the runs end").remove(0).row.figures
     }
 
     #[test]
@@ -228,8 +188,10 @@ mod tests {
         let missed_ms = |name: &str| {
             let architecture =
                 architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
-            compare(&[Setting { architecture, delay_ms: 25, ..BASELINE }], 1, 1, || {})
+            estimate(&[Setting { architecture, delay_ms: 25, ..BASELINE }], None, 1, 1, &mut || {})
+                .expect("the runs end")
                 .remove(0)
+                .row
                 .figures
                 .missed_ms
         };

@@ -16,8 +16,6 @@ pub use charts::charts;
 #[doc(hidden)]
 pub use comparison::{Comparison, Request};
 pub(crate) use file::NODES_MAX;
-#[doc(hidden)]
-pub use file::SiteModel;
 pub use file::{Clients, Deployment, Session};
 pub use plot::plot;
 pub(crate) use plot::plotted_sizes;
@@ -25,8 +23,8 @@ pub(crate) use scenario::ARRIVAL_MS;
 pub(crate) use topics::Topic;
 
 use crate::study::experiment::{
-    ClientProfile, Costs, Estimated, Experiment, Layout, Metric, Observation, Percentiles, Sample, Tally,
-    Traffic, Variant, calibrated_costs, percent, round, run_seeds,
+    Costs, Estimated, Experiment, Layout, Metric, Observation, Percentiles, Sample, Tally, Traffic, Variant,
+    calibrated_costs, percent, round, run_seeds,
 };
 use chaos_checkers::architectures::{self, Architecture};
 use geography::Geography;
@@ -101,7 +99,6 @@ pub(crate) struct Case<'a> {
     deployment: &'a Deployment,
     name: &'static str,
     pub(crate) layout: Layout,
-    profiles: &'a [ClientProfile],
     geography: Cow<'a, Geography>,
 }
 
@@ -111,14 +108,8 @@ impl<'a> Case<'a> {
             deployment,
             name: variant.name(),
             layout: Layout::new(variant, deployment.nodes, deployment.apart_ms, costs_us),
-            profiles: &[],
             geography: Cow::Owned(Geography::uniform(deployment)),
         }
-    }
-
-    /// Like [`Case::new`], with the client profiles of the file in place of the default one.
-    pub(crate) fn of_model(model: &'a SiteModel, variant: Variant, costs_us: Costs) -> Self {
-        Case { profiles: &model.profiles, ..Case::new(&model.deployment, variant, costs_us) }
     }
 
     /// Replaces the sites, which are all alike by default.
@@ -131,7 +122,7 @@ impl<'a> Case<'a> {
 
     pub(crate) fn experiment(&self, seed: u64) -> Experiment {
         let arrangement = self.geography.arrange(self.deployment, &self.layout, seed);
-        let experiment = scenario::build(self.deployment, self.profiles, &self.layout, seed, arrangement);
+        let experiment = scenario::build(self.deployment, &self.layout, seed, arrangement);
         experiment.with_locality(self.geography.locality_percent)
     }
 

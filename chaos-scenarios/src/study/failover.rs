@@ -5,8 +5,8 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::{Duration, Instant};
 use chaos_checkers::model::{Model, Published};
-use sim::history::{FaultId, NodeDown, Qos, What};
-use sim::scenario::{Architecture, FaultKind};
+use sim::history::{NodeDown, Qos, What};
+use sim::scenario::Architecture;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The unavailability that clients saw after the loss of a leader.
@@ -19,36 +19,15 @@ pub struct Failover {
     pub delivered: Option<Duration>,
 }
 
-/// The failover after each crash of a node that led shards.
-pub fn failovers(model: &Model<'_>) -> Vec<Failover> {
-    failovers_after(model, |why| matches!(why, NodeDown::Killed | NodeDown::PowerLost))
-}
-
-/// Like [`failovers`], for the causes that `is_counted` accepts. Peers detect a killed process at once,
-/// because its connections close; they detect a power loss only by a timeout.
-pub fn failovers_after(model: &Model<'_>, is_counted: impl Fn(&NodeDown) -> bool) -> Vec<Failover> {
+/// The failover after each crash of a node that led shards, for the causes that `is_counted` accepts. Peers
+/// detect a killed process at once, because its connections close; they detect a power loss only by a
+/// timeout.
+pub fn failovers(model: &Model<'_>, is_counted: impl Fn(&NodeDown) -> bool) -> Vec<Failover> {
     let ends = leader_losses(model, |what| match what {
         What::NodeDown { node, why } if is_counted(why) => Some(*node),
         _ => None,
     });
     ends.into_iter().map(|(at, led)| failover(model, at, &led)).collect()
-}
-
-/// The failover after each graceful shutdown of a leader, one for each shard that it led.
-pub fn planned_stops(model: &Model<'_>) -> Vec<Failover> {
-    let stops = model.scenario.faults.iter().filter_map(|fault| match fault.kind {
-        FaultKind::Stop { node } => Some((fault.id, node)),
-        _ => None,
-    });
-    let stops: BTreeMap<FaultId, NodeId> = stops.collect_btree();
-    let ends = leader_losses(model, |what| match what {
-        What::FaultStarted { fault } => stops.get(fault).copied(),
-        _ => None,
-    });
-    let one_by_one = |(at, led): (Instant, BTreeSet<ShardId>)| {
-        led.into_iter().map(move |shard| (at, BTreeSet::from([shard])))
-    };
-    ends.into_iter().flat_map(one_by_one).map(|(at, led)| failover(model, at, &led)).collect()
 }
 
 /// The time at which each shard leader stopped, with the shards that it led. `ends` returns the node that a
@@ -109,9 +88,28 @@ pub fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Failover, Model, NodeDown, failovers_after, percentile, planned_stops};
+    use super::*;
     use crate::check::trial;
     use crate::generate::families;
+    use sim::history::FaultId;
+    use sim::scenario::FaultKind;
+
+    /// The failover after each graceful shutdown of a leader, one for each shard that it led.
+    fn planned_stops(model: &Model<'_>) -> Vec<Failover> {
+        let stops = model.scenario.faults.iter().filter_map(|fault| match fault.kind {
+            FaultKind::Stop { node } => Some((fault.id, node)),
+            _ => None,
+        });
+        let stops: BTreeMap<FaultId, NodeId> = stops.collect_btree();
+        let ends = leader_losses(model, |what| match what {
+            What::FaultStarted { fault } => stops.get(fault).copied(),
+            _ => None,
+        });
+        let one_by_one = |(at, led): (Instant, BTreeSet<ShardId>)| {
+            led.into_iter().map(move |shard| (at, BTreeSet::from([shard])))
+        };
+        ends.into_iter().flat_map(one_by_one).map(|(at, led)| failover(model, at, &led)).collect()
+    }
 
     #[test]
     fn percentiles_use_the_nearest_rank() {
@@ -134,7 +132,7 @@ mod tests {
             let outcome = trial::perform(&scenario);
             let model = Model::new(&scenario, &outcome.history);
             let waited = |is_counted: fn(&NodeDown) -> bool| {
-                failovers_after(&model, is_counted).into_iter().filter_map(|found| found.acknowledged)
+                failovers(&model, is_counted).into_iter().filter_map(|found| found.acknowledged)
             };
             killed.extend(waited(|why| matches!(why, NodeDown::Killed)));
             without_power.extend(waited(|why| matches!(why, NodeDown::PowerLost)));

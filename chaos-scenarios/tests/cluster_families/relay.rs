@@ -5,13 +5,12 @@
 //! test the network and the families, and to test that the checkers report no false violations.
 
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
+use broker_core::broker::OpenOptions;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId, ShardId};
 use broker_core::time::{Instant, WallTime};
 use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{
-    Broker, Connected, FeatureLevel, Input, MemoryPressure, Output, RateLimits, Setup, TimerKind,
-};
+use broker_core::{Broker, Connected, Input, MemoryPressure, Output, RateLimits, Setup, TimerKind};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sim::Opener;
@@ -33,13 +32,9 @@ pub(super) struct Relayed {
 }
 
 impl Opener for Relayed {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    fn open_as(
+    fn open(
         &self,
-        program: FeatureLevel,
+        options: OpenOptions,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
@@ -57,7 +52,7 @@ impl Opener for Relayed {
             }));
         }
         let alone = Setup { cluster: None, ..setup };
-        let broker = broker_core::broker::open_as(program, alone, recovered, now);
+        let broker = broker_core::broker::open_with(options, alone, recovered, now);
         let broker = broker.map_err(|error| error.to_string())?;
         let leading = (0..cluster.shards).map(|shard| Event::Leading { shard: ShardId(shard), term: 1 });
         let out = leading.map(Output::Event).collect();

@@ -23,7 +23,8 @@ fn the_stored_results_of_the_deciding_faults_still_describe_the_product() {
     assert_eq!(deciding.len(), 18);
     let lost = |row: &Row| row.figures.lost as f64 / row.figures.published as f64;
     for stored in deciding {
-        let fresh = compare::compare(&[stored.setting], 4, 1, || {}).remove(0);
+        let fresh =
+            compare::estimate(&[stored.setting], None, 4, 1, &mut || {}).expect("the runs end").remove(0).row;
         assert!(
             (lost(&fresh) - lost(stored)).abs() <= lost(stored) / 3.0,
             "run ci/study: {fresh:?} is not {stored:?}"

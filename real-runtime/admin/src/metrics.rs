@@ -90,7 +90,7 @@ impl Collector for Scrape {
 
         out.counter("quorate_messages_received", "PUBLISH packets from clients", counters.messages_received)?;
         out.counter("quorate_messages_sent", "PUBLISH packets to clients", counters.messages_sent)?;
-        let dropped = DropReason::all().map(|reason| {
+        let dropped = DropReason::ALL.into_iter().map(|reason| {
             let count = counters.messages_dropped.get(&reason).copied().unwrap_or_default();
             ([("reason", reason.name().to_owned())], count)
         });

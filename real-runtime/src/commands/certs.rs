@@ -7,7 +7,7 @@ use crate::commands::output::print_line;
 use clap::{Args, value_parser};
 use node_copies::NodeCopies;
 use quorate_common::error::Failure;
-use quorate_node::certs::{CertsArgs, DAYS, DAYS_MAX, KeyType, issue, issue_all, replace_keys, revoke};
+use quorate_node::certs::{CertsArgs, DAYS, DAYS_MAX, KeyType, issue_all, replace_keys, revoke};
 use std::path::PathBuf;
 
 const AFTER_HELP: &str = "\
@@ -59,13 +59,4 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     };
     // A failed command may have changed some of the files.
     result.and(copies.update())
-}
-
-/// Issues the certificates requested in `args`, creating the CA first if necessary.
-///
-/// # Errors
-/// If a name is not valid in a certificate, or a file cannot be read or written. Names are
-/// validated before anything is written.
-pub fn run(args: &CertsArgs) -> Result<(), Failure> {
-    issue(args, &print_line)
 }

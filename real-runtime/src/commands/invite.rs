@@ -82,15 +82,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     invite(&InviteArgs { folder, host, hours }, Some(connection))
 }
 
-/// Issues a certificate for the new host and prints the token.
-///
-/// # Errors
-/// If the directory lacks the CA key or a member's configuration.
-pub fn run(args: &InviteArgs) -> Result<(), Failure> {
-    invite(args, None)
-}
-
-/// Like [`run`]. With `connection` options, the token lists the current members instead of the founders.
+/// Prints the token. With `connection` options, it lists the current members instead of the founders.
 fn invite(args: &InviteArgs, connection: Option<&ConnectionOptions>) -> Result<(), Failure> {
     print_line(&token(args, connection)?)
 }

@@ -46,15 +46,6 @@ const PENDING_CONFIG_FILE: &str = "quorate.toml.asked";
 /// Maximum size of a token, which holds three files of up to 1 MiB in Base64.
 const TOKEN_BYTES_MAX: u64 = 8 << 20;
 
-/// Arguments of `quorate join`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JoinArgs {
-    /// The token; `-` reads it from standard input.
-    pub token: String,
-    /// The directory for the new member.
-    pub folder: PathBuf,
-}
-
 /// Join a cluster with a token from `quorate invite`, and serve MQTT
 #[derive(Args)]
 pub(crate) struct Options {
@@ -89,30 +80,21 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
             false => serve::run(&ServeArgs { config: Some(path.clone()), ..ServeArgs::default() }),
         };
     }
-    let token = options.token.clone().expect("a token is required without --config");
-    let args = JoinArgs { token, folder: options.folder.clone() };
+    let token = options.token.as_deref().expect("a token is required without --config");
     let node = redeem_token(
         options.replace.map(|old| (NodeId(old), options.last_copy)),
         options.via.as_ref(),
-        &args,
+        token,
+        &options.folder,
     )?;
     if !options.no_serve {
-        return serve_joined(node, &args.folder);
+        return serve_joined(node, &options.folder);
     }
-    let folder = args.folder.display();
+    let folder = options.folder.display();
     print_line(&format!(
         "node {node} joins, and the cluster waits for it; run `sudo quorate install {folder}`, or run `quorate \
          serve --config {CONFIG_FILE}` in {folder}"
     ))
-}
-
-/// Joins the cluster, and then serves until shutdown.
-///
-/// # Errors
-/// If the token is invalid or expired, no member responds, the directory already contains a node,
-/// the cluster already has a member at this address, or the node cannot start.
-pub fn run(args: &JoinArgs) -> Result<(), Failure> {
-    serve_joined(redeem_token(None, None, args)?, &args.folder)
 }
 
 /// Creates and enters the node's directory, and adds the node to the cluster. The new member replaces the
@@ -120,9 +102,10 @@ pub fn run(args: &JoinArgs) -> Result<(), Failure> {
 fn redeem_token(
     old: Option<(NodeId, LastCopy)>,
     via: Option<&Host>,
-    args: &JoinArgs,
+    token: &str,
+    folder: &Path,
 ) -> Result<NodeId, Failure> {
-    let text = match args.token.as_str() {
+    let text = match token {
         "-" => text_file::read_stream(io::stdin(), TOKEN_BYTES_MAX)
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
@@ -139,7 +122,7 @@ fn redeem_token(
             "the token has expired; create a new token with `quorate invite`, and check this host's clock",
         ));
     }
-    enter_directory(&args.folder)?;
+    enter_directory(folder)?;
     for (file, text) in [
         ("ca.crt", &token.ca_certificate),
         ("node.crt", &token.certificate),

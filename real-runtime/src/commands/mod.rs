@@ -177,7 +177,7 @@ pub(crate) fn parse(definition: clap::Command) -> Result<Cli, clap::Error> {
 
 /// Runs the subcommand, or `quorate dev` with its defaults if there is none.
 pub(crate) fn dispatch(cli: &Cli) -> Result<(), Failure> {
-    let Some(subcommand) = &cli.command else { return dev::run(&dev::DevArgs::default()) };
+    let Some(subcommand) = &cli.command else { return dev::execute_default() };
     match subcommand {
         #[cfg(not(madsim))]
         Command::Deploy(options) => deploy::create::execute(options),

@@ -11,51 +11,26 @@ use std::path::PathBuf;
 const PASSWORD_BYTES_MAX: u64 = 65_535;
 const CTRL_C: u8 = 3;
 
-/// Arguments of `quorate passwd`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PasswdArgs {
-    /// The password file.
-    pub file: PathBuf,
-    /// The user name.
-    pub user: String,
-    /// Whether to read the password from the first line of standard input.
-    pub stdin: bool,
-    /// Whether to remove the user.
-    pub delete: bool,
-}
-
-impl PasswdArgs {
-    pub(crate) fn from_options(options: &Options) -> Self {
-        PasswdArgs {
-            file: options.file.clone(),
-            user: options.user.clone(),
-            stdin: options.stdin,
-            delete: options.delete,
-        }
-    }
-}
-
 /// Edit a password file; `users` changes a running cluster instead
 #[derive(Args)]
 pub(crate) struct Options {
     /// The password file; created if it does not exist
-    file: PathBuf,
+    pub(super) file: PathBuf,
     /// The user's name
-    user: String,
+    pub(super) user: String,
     /// Read the password from the first line of standard input
     #[arg(long)]
-    stdin: bool,
+    pub(super) stdin: bool,
     /// Also allow login with SCRAM-SHA-256, which authenticates without sending the password
     #[arg(long)]
-    pub(crate) scram: bool,
+    scram: bool,
     /// Remove the user
     #[arg(long, conflicts_with_all = ["stdin", "scram"])]
-    delete: bool,
+    pub(super) delete: bool,
 }
 
 /// Runs the subcommand with its parsed arguments.
-pub(super) fn execute(options: &Options) -> Result<(), Failure> {
-    let args = PasswdArgs::from_options(options);
+pub(super) fn execute(args: &Options) -> Result<(), Failure> {
     let names_a_file = args.user == "passwords" || args.user.ends_with("/passwords");
     if names_a_file && !args.file.exists() && args.file.components().count() == 1 {
         let (file, user) = (args.file.display(), &args.user);
@@ -63,31 +38,14 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
             "the file comes first, as in `quorate passwd {user} {file}`; to create a file named {file}, write ./{file}"
         )));
     }
-    if options.scram { run_for_scram(&args) } else { run(&args) }
-}
-
-/// Sets the user's password, or removes the user if `args.delete` is set.
-///
-/// # Errors
-/// If the password cannot be read, or the file cannot be read or replaced. The file is then
-/// unchanged.
-pub fn run(args: &PasswdArgs) -> Result<(), Failure> {
-    if args.delete {
-        return Passwords::delete(&args.file, &args.user).map_err(|error| failure(&error));
-    }
-    Passwords::set(&args.file, &args.user, &new_password(args)?).map_err(|error| failure(&error))
-}
-
-/// Sets a password in a format that also allows SCRAM-SHA-256 authentication.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_for_scram(args: &PasswdArgs) -> Result<(), Failure> {
-    Passwords::set_for_scram(&args.file, &args.user, &new_password(args)?).map_err(|error| failure(&error))
-}
-
-fn new_password(args: &PasswdArgs) -> Result<Vec<u8>, Failure> {
-    read_password(args.stdin, "the password file was not changed")
+    let result = if args.delete {
+        Passwords::delete(&args.file, &args.user)
+    } else {
+        let password = read_password(args.stdin, "the password file was not changed")?;
+        let set = if args.scram { Passwords::set_for_scram } else { Passwords::set };
+        set(&args.file, &args.user, &password)
+    };
+    result.map_err(|error| failure(&error))
 }
 
 /// Reads a new password from standard input or the terminal. `unchanged` ends the error messages.

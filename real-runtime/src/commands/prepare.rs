@@ -126,7 +126,7 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
         rules: options.rules.clone(),
     };
     let has_passwords = options.passwords.is_some() || args.passwords.symlink_metadata().is_ok();
-    run_as(&args, options.architecture.or_default(), options.replicas.count, has_passwords)
+    run(&args, options.architecture.or_default(), options.replicas.count, has_passwords)
 }
 
 /// Refuses a new directory that is named like a host, because the user has omitted the directory.
@@ -154,18 +154,13 @@ pub(super) fn create_default(folder: &Path, addresses: &[Host]) -> Result<(), Fa
     write_nodes(folder, addresses, texts.collect(), &[("passwords".to_owned(), String::new())], |_| Ok(()))
 }
 
-/// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
+/// Generates the node directories. The replica count defaults to 5 for five or more nodes, and to 3
+/// otherwise. Unless `has_passwords` is set, the nodes get an empty password file.
 ///
 /// # Errors
 /// If a file cannot be read or written, or the directory already contains a cluster. The input is
 /// validated before anything is written.
-pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
-    run_as(args, ArchitectureOption::default(), None, true)
-}
-
-/// Like [`run`], with the values of `--architecture` and `--replicas`. Unless `has_passwords` is set, the
-/// nodes get an empty password file.
-fn run_as(
+fn run(
     args: &PrepareArgs,
     architecture: ArchitectureOption,
     replicas: Option<u8>,
@@ -422,7 +417,7 @@ pub(super) fn configuration(
 
 #[cfg(test)]
 mod tests {
-    use super::{ArchitectureOption, PrepareArgs, configuration, run, run_as};
+    use super::{ArchitectureOption, PrepareArgs, configuration, run};
     use crate::commands::import_acl::convert;
     use quorate_common::config::Source;
     use std::fs;
@@ -456,7 +451,7 @@ mod tests {
                 passwords: passwords.clone(),
                 rules: None,
             };
-            run_as(&args, ArchitectureOption::Ownership, replicas, true).map_err(|_| args.folder.exists())?;
+            run(&args, ArchitectureOption::Ownership, replicas, true).map_err(|_| args.folder.exists())?;
             let source =
                 Source::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
             Ok(source.parse().expect("valid").cluster.expect("a cluster member").replicas)
@@ -476,7 +471,11 @@ mod tests {
             passwords: folder.path().join("passwords"),
             rules: None,
         };
-        let error_of = |args: &PrepareArgs| run(args).expect_err("the arguments are invalid").to_string();
+        let error_of = |args: &PrepareArgs| {
+            run(args, ArchitectureOption::default(), None, true)
+                .expect_err("the arguments are invalid")
+                .to_string()
+        };
         assert!(error_of(&args).contains("the same address"));
         args.addresses.truncate(2);
         assert!(error_of(&args).contains("at least 3 hosts"));
@@ -489,7 +488,7 @@ mod tests {
         assert!(!args.folder.exists());
         let imported = convert("user alice\ntopic lab/#\n").expect("a valid ACL file");
         fs::write(folder.path().join("rules"), imported).expect("writable");
-        run(&args).expect("the arguments are valid");
+        run(&args, ArchitectureOption::default(), None, true).expect("the arguments are valid");
         assert!(error_of(&args).contains("already contains a cluster"));
     }
 }

@@ -1,6 +1,4 @@
 use super::dev::DevArgs;
-use super::members::MembersArgs;
-use super::passwd::PasswdArgs;
 use super::{Cli, Command, command, dispatch};
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member, Weight};
@@ -24,14 +22,10 @@ fn serve(line: &str) -> ServeArgs {
     options.to_args()
 }
 
-fn members(line: &str) -> MembersArgs {
+/// The configuration file, the change and `--wait`.
+fn members(line: &str) -> (Option<PathBuf>, Option<Change>, bool) {
     let Command::Members(options) = parse(line) else { panic!("{line}") };
-    MembersArgs::from_options(&options)
-}
-
-fn passwd(line: &str) -> PasswdArgs {
-    let Command::Passwd(options) = parse(line) else { panic!("{line}") };
-    PasswdArgs::from_options(&options)
+    (options.admin.connection.config.clone(), options.change(), options.wait)
 }
 
 #[test]
@@ -71,7 +65,7 @@ fn serve_takes_its_options() {
 
 #[test]
 fn members_accepts_options_before_and_after_the_subcommand() {
-    let args = |change| MembersArgs { config: Some("q".into()), change, wait: false };
+    let args = |change| (Some(PathBuf::from("q")), change, false);
     assert_eq!(members("quorate members --config q"), args(None));
     for (line, change) in [
         ("drain 2", Change::Drain(NodeId(2))),
@@ -88,7 +82,7 @@ fn members_accepts_options_before_and_after_the_subcommand() {
     let join = Change::Join { node: NodeId(4), member };
     assert_eq!(
         members("quorate members join 4 1.2.3.4:5 --wait --weight 2 --domain d"),
-        MembersArgs { config: None, change: Some(join), wait: true }
+        (None, Some(join), true)
     );
     let replace = Change::Replace { old: NodeId(1), new: NodeId(9), address: "1.2.3.4:5".to_owned() };
     assert_eq!(members("quorate members replace 1 9 1.2.3.4:5 --config q"), args(Some(replace)));
@@ -100,8 +94,8 @@ fn members_accepts_options_before_and_after_the_subcommand() {
 
 #[test]
 fn passwd_takes_a_file_and_a_user() {
-    let expected = PasswdArgs { file: PathBuf::from("f"), user: "u".to_owned(), stdin: false, delete: true };
-    assert_eq!(passwd("quorate passwd f u --delete"), expected);
+    let Command::Passwd(args) = parse("quorate passwd f u --delete") else { panic!("another command") };
+    assert_eq!((&*args.file, &*args.user, args.stdin, args.delete), (Path::new("f"), "u", false, true));
     assert!(command().try_get_matches_from(["quorate", "passwd", "f", "u", "--delete", "--stdin"]).is_err());
 }
 

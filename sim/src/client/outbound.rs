@@ -156,6 +156,8 @@ impl Client {
             // Strips the MQTT 5.0 properties: this may be the retransmission of a message that an MQTT 5.0
             // client published in the same session.
             (publish.expiry_s, publish.response_topic, publish.correlation) = (None, None, None);
+            publish.content_type = None;
+            publish.payload_is_utf8 = None;
             publish.user_properties.clear();
         }
         if let Some(connection) = &mut self.connection {

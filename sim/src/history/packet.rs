@@ -179,6 +179,12 @@ pub struct Publish {
     pub response_topic: Option<ByteString>,
     /// Correlation Data.
     pub correlation: Option<Bytes>,
+    /// Content Type.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content_type: Option<ByteString>,
+    /// Payload Format Indicator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload_is_utf8: Option<bool>,
     /// User Properties, in order.
     pub user_properties: Vec<(ByteString, ByteString)>,
 }

@@ -5,12 +5,6 @@
 
 use super::{Connect, Publish, Tag, Version};
 
-/// [`Publish`] is released and has no field for the Content Type, so the client's codec represents it as a
-/// User Property with this name.
-pub(crate) const CONTENT_TYPE: &str = "$content-type";
-/// Like [`CONTENT_TYPE`], for the Payload Format Indicator. The value is `true` for UTF-8.
-pub(crate) const PAYLOAD_IS_UTF8: &str = "$payload-is-utf8";
-
 impl Publish {
     /// Adds the properties of a request, if the topic names one.
     pub(crate) fn add_request_properties(&mut self) {
@@ -22,9 +16,9 @@ impl Publish {
         self.correlation = Some([&[0xff, 0][..], &number.to_be_bytes()].concat().into());
         // A name may repeat, and the order must be kept. [MQTT-3.3.2-18] [MQTT-3.1.3-10]
         let user = [("z", tag.to_string()), ("a", String::new()), ("z", "again".to_owned())];
-        let reserved = [(CONTENT_TYPE, format!("text/{tag}")), (PAYLOAD_IS_UTF8, true.to_string())];
-        let added = user.into_iter().chain(reserved).map(|(name, value)| (name.into(), value.into()));
-        self.user_properties.extend(added);
+        self.user_properties.extend(user.map(|(name, value)| (name.into(), value.into())));
+        self.content_type = Some(format!("text/{tag}").into());
+        self.payload_is_utf8 = Some(true);
     }
 }
 

@@ -11,6 +11,7 @@ use super::{core_of, replicas_of};
 use crate::history::group_name;
 use crate::markers::CoreHooks;
 use crate::{Opener, Production};
+use broker_core::broker::OpenOptions;
 use broker_core::ids::{Index, ShardId};
 use broker_core::internal::inspect::{MemberRecord, MetadataChange, RaftView, ReplicaView};
 use broker_core::internal::markers::install;
@@ -129,8 +130,9 @@ pub(super) fn try_start(
     let _hooks = install(Rc::new(CoreHooks::default()));
     let start = || {
         let (now, wall) = (Instant::ZERO, setup.wall);
-        let mut broker =
-            Production.open(setup, recovered, now).map_err(|error| format!("refuse to start; {error}"))?;
+        let mut broker = Production
+            .open(OpenOptions::default(), setup, recovered, now)
+            .map_err(|error| format!("refuse to start; {error}"))?;
         for replica in core_of(&*broker).map(replicas_of).unwrap_or_default() {
             let (Some(raft), Some(image)) = (replica.raft, image.replicas.get(&replica.group)) else {
                 continue;

@@ -10,6 +10,7 @@ use super::replica::{Origin, ReplicaTracker};
 use crate::history::{Qos, StateInvariant, StateViolation, Subscription, Version, What};
 use crate::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, When};
 use crate::{Opener, Production, RunOptions};
+use broker_core::broker::OpenOptions;
 use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
 use broker_core::internal::inspect;
 use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
@@ -47,14 +48,20 @@ struct Faulty {
 }
 
 impl Opener for Bug {
-    fn open(&self, setup: Setup, mut recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
+    fn open(
+        &self,
+        options: OpenOptions,
+        setup: Setup,
+        mut recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
         match (self, &mut recovered.snapshot) {
             (Bug::ShortReplay, _) => drop(recovered.records.pop()),
             (Bug::EmptyRestore, Some(snapshot)) => snapshot.chunks = ShardState::standalone().snapshot(),
             _ => {}
         }
         let node = setup.node;
-        Ok(Box::new(Faulty { core: Production.open(setup, recovered, now)?, bug: *self, node, now }))
+        Ok(Box::new(Faulty { core: Production.open(options, setup, recovered, now)?, bug: *self, node, now }))
     }
 }
 

@@ -20,6 +20,7 @@ use crate::opener::Opener;
 use crate::scenario::{Architecture, BrokerOption, FaultKind, NodeSpec};
 use crate::time;
 use broker_core::auth::Credentials;
+use broker_core::broker::OpenOptions;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::internal::activity::Diagnostics;
@@ -111,10 +112,13 @@ impl Process {
         };
         let monitored_setup = setup.clone();
         let (now, records) = (cx.local_now(), recovered.records.len() as u64);
-        let broker = guarded(|| match cx.scenario.architecture {
-            Architecture::Federated(federation) => opener.open_federated(federation, setup, recovered, now),
-            _ => opener.open_with_key(program, cx.scenario.founding_key(), setup, recovered, now),
-        });
+        let federation = match cx.scenario.architecture {
+            Architecture::Federated(federation) => Some(federation),
+            _ => None,
+        };
+        let options =
+            OpenOptions { max_level: program, founding_key: cx.scenario.founding_key(), federation };
+        let broker = guarded(|| opener.open(options, setup, recovered, now));
         let mut broker = broker?.map_err(Exit::Refused)?;
         broker.set_auth_methods(&[AUTH_METHOD]);
         if let Some(mut diagnostics) = Diagnostics::of(&mut *broker) {

@@ -1,5 +1,4 @@
-//! Node settings that are computed from a scenario, because adding fields to its public structs would break
-//! compatibility.
+//! Node settings that are computed from a scenario.
 
 use super::{Action, BrokerOption, FaultKind};
 use super::{NodeSpec, Scenario, Threshold};

@@ -56,7 +56,7 @@ pub(crate) struct Log {
 pub(crate) fn stub_cores() -> (impl Opener, Rc<RefCell<Log>>) {
     let log = Rc::new(RefCell::new(Log::default()));
     let shared = Rc::clone(&log);
-    let open = move |setup: Setup, _recovered, now| {
+    let open = move |_options, setup: Setup, _recovered, now| {
         let epoch = {
             let mut log = shared.borrow_mut();
             log.setups.push(setup.cluster.ok_or("no cluster")?);

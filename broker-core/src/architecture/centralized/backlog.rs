@@ -108,11 +108,6 @@ impl Centralized {
         }
     }
 
-    /// Records that the pending snapshot is durable.
-    pub fn on_snapshot_stored(&mut self) {
-        self.snapshots.end(true);
-    }
-
     /// Returns the WAL bytes since the last snapshot, or 0 if no entry has been applied since.
     pub(super) fn new_log_bytes(&self) -> u64 {
         if self.group.applied() > self.snapshot_upto { self.group.log_bytes() } else { 0 }

@@ -110,18 +110,8 @@ pub struct Centralized {
 }
 
 impl Centralized {
-    /// Creates the node from the recovered state.
-    pub fn new(
-        opened: StandaloneState,
-        durability: Durability,
-        snapshot_log_bytes: u64,
-        now: Instant,
-    ) -> Self {
-        Centralized::new_as(FeatureLevel::NEWEST, opened, durability, snapshot_log_bytes, now)
-    }
-
-    /// Like `new`, but behaves like a build whose highest feature level is `max_level`.
-    pub fn new_as(
+    /// Creates the node from the recovered state, as a build whose highest feature level is `max_level`.
+    pub(crate) fn new(
         max_level: FeatureLevel,
         opened: StandaloneState,
         durability: Durability,

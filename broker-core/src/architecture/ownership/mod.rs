@@ -175,11 +175,6 @@ impl Ownership {
         }
     }
 
-    /// Handles the report that the node's snapshot is durable.
-    pub fn on_snapshot_stored(&mut self) {
-        self.snapshots.end(true);
-    }
-
     /// Ticks the Raft groups, and moves replicas and leaderships. Returns whether all groups are idle.
     fn tick_groups(&mut self, now: Instant, elapsed: Elapsed, turn: &mut Turn, out: &mut Frames) -> bool {
         self.discard_stale_appends();

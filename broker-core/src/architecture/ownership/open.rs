@@ -111,29 +111,13 @@ pub struct MemberSetup {
 }
 
 impl Ownership {
-    /// Opens a member with the data recovered from its disk.
+    /// Opens a member with the data recovered from its disk, as a build whose highest feature level is
+    /// `max_level`.
     ///
     /// # Errors
     /// If the data cannot be read, or does not match the configuration. Nothing is modified in that
     /// case.
-    pub fn open(setup: MemberSetup, recovered: &Recovered, now: Instant) -> Result<Self, MemberOpenError> {
-        Ownership::open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    /// Opens a member as a binary would whose highest feature level is `max_level`.
-    ///
-    /// # Errors
-    /// The same as for [`Ownership::open`].
-    pub fn open_as(
-        max_level: FeatureLevel,
-        setup: MemberSetup,
-        recovered: &Recovered,
-        now: Instant,
-    ) -> Result<Self, MemberOpenError> {
-        Ownership::open_with_key(max_level, FoundingKey::WHOLE_TOPIC, setup, recovered, now)
-    }
-
-    pub(crate) fn open_with_key(
+    pub(crate) fn open(
         max_level: FeatureLevel,
         key: FoundingKey,
         setup: MemberSetup,

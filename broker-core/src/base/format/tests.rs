@@ -88,6 +88,7 @@ fn debug_with_original_names(value: &impl Debug) -> String {
         ("AnswerCondition {", "Provided {"),
         ("BoundConnection {", "Bound {"),
         ("CachedResponse {", "Answered {"),
+        ("FeatureLevel(", "Level("),
         ("FeatureLevels {", "Levels {"),
         ("MigrationChunk {", "Moved {"),
         ("SnapshotMeta {", "Base {"),

@@ -83,7 +83,7 @@ impl FanOut {
             let client_id = conns.get(id).and_then(Conn::client_id);
             client_id.is_some_and(|client_id| subscription.excludes(client_id, message))
         };
-        self.hub.routes_without(message, source, excludes, &mut self.routes);
+        self.hub.routes(message, source, excludes, &mut self.routes);
         self.routes.drain(..)
     }
 }

@@ -7,8 +7,7 @@ use crate::codec::packet::{Connect, Packet, Publish, QoS};
 use crate::gateway::connection::Conn;
 use crate::message::Message;
 use crate::topic::TopicName;
-use crate::view::trace::{TraceEntries, TraceEntry};
-use crate::view::{Direction, TraceFilter, TracedMessage, TracedPacket, payload_preview};
+use crate::view::{Direction, TraceBatch, TraceFilter, TracedMessage, TracedPacket, payload_preview};
 use bytestring::ByteString;
 
 /// The capacity of the trace buffer. Further packets are only counted.
@@ -21,7 +20,7 @@ const DETAIL_BYTES_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub(crate) struct PacketTracer {
     filters: Vec<TraceFilter>,
-    captured: TraceEntries,
+    captured: TraceBatch,
     /// The index of the inbound packet that is being handled, if it was captured.
     request: Option<usize>,
 }
@@ -36,7 +35,7 @@ impl PacketTracer {
     }
 
     /// Takes the packets captured since the last call.
-    pub(crate) fn take(&mut self) -> TraceEntries {
+    pub(crate) fn take(&mut self) -> TraceBatch {
         self.request = None;
         std::mem::take(&mut self.captured)
     }
@@ -102,21 +101,21 @@ impl PacketTracer {
             && let Some(entry) =
                 self.capture(conn.client_name().client_id.as_ref(), Direction::Out, step, None)
         {
-            (entry.packet.reason, entry.detail) = (Some(reason.code()), Some(truncated(why).to_owned()));
+            (entry.reason, entry.detail) = (Some(reason.code()), Some(truncated(why).to_owned()));
         }
     }
 
     /// Marks the PUBLISH or SUBSCRIBE that is being handled as denied, and gives its first cause.
     pub(crate) fn on_denied(&mut self, reason: ReasonCode, why: &str) {
-        let Some(entry) = self.request.take().map(|index| &mut self.captured.entries[index]) else { return };
+        let Some(entry) = self.request.take().map(|index| &mut self.captured.packets[index]) else { return };
         let filters = entry.detail.take().map_or(String::new(), |filters| filters + "; ");
-        (entry.packet.reason, entry.detail) =
+        (entry.reason, entry.detail) =
             (Some(reason.code()), Some(format!("{filters}denied: {}", truncated(why))));
     }
 
     /// Replaces the text `why` in the entries of `client` with `explained`.
     pub(crate) fn explain(&mut self, client: &str, why: &str, explained: &str) {
-        let entries = self.captured.entries.iter_mut().filter(|entry| *entry.packet.client == *client);
+        let entries = self.captured.packets.iter_mut().filter(|entry| *entry.client == *client);
         for detail in entries.filter_map(|entry| entry.detail.as_mut()) {
             if let Some(start) = detail.strip_suffix(why) {
                 *detail = format!("{start}{explained}");
@@ -154,8 +153,8 @@ impl PacketTracer {
             Packet::Disconnect(disconnect) => (None, std::slice::from_ref(&disconnect.reason), None),
             _ => (None, &[][..], None),
         };
-        entry.packet.id = id.map(PacketId::get);
-        entry.packet.reason = reasons.first().map(|reason| reason.code());
+        entry.id = id.map(PacketId::get);
+        entry.reason = reasons.first().map(|reason| reason.code());
         entry.detail = filters.or_else(|| errors(reasons));
     }
 
@@ -170,9 +169,8 @@ impl PacketTracer {
     ) {
         let Some(entry) = self.capture(conn.client_id(), direction, "PUBLISH", Some(topic)) else { return };
         let (bytes, text) = (payload.len() as u64, payload_preview(payload));
-        entry.packet.id = id.map(PacketId::get);
-        entry.packet.message =
-            Some(TracedMessage { topic: topic.owned(), qos: qos as u8, retain, bytes, text });
+        entry.id = id.map(PacketId::get);
+        entry.message = Some(TracedMessage { topic: topic.owned(), qos: qos as u8, retain, bytes, text });
     }
 
     /// Appends an entry for the caller to complete, if a filter selects it and the buffer has space.
@@ -182,11 +180,11 @@ impl PacketTracer {
         direction: Direction,
         packet: &'static str,
         topic: Option<&TopicName>,
-    ) -> Option<&mut TraceEntry> {
+    ) -> Option<&mut TracedPacket> {
         self.request = None;
         let client =
             client.filter(|client| self.filters.iter().any(|filter| filter.includes(client, topic)))?;
-        let entries = &mut self.captured.entries;
+        let entries = &mut self.captured.packets;
         if entries.len() >= BUFFERED_PACKETS_MAX {
             self.captured.left_out += 1;
             return None;
@@ -199,8 +197,9 @@ impl PacketTracer {
             id: None,
             reason: None,
             message: None,
+            detail: None,
         };
-        entries.push(TraceEntry { packet, detail: None });
+        entries.push(packet);
         entries.last_mut()
     }
 }

@@ -3,8 +3,9 @@
 use super::harness::Harness;
 use broker_core::Broker as _;
 use broker_core::auth::{Action, Rule};
-use broker_core::internal::activity::{DeviceRecord, Diagnostics, TABLE_BYTES_MAX, TraceEntry};
+use broker_core::internal::activity::{DeviceRecord, Diagnostics, TABLE_BYTES_MAX};
 use broker_core::view::TraceFilter;
+use broker_core::view::TracedPacket;
 use insta::assert_snapshot;
 use quorate_testbed::prelude::*;
 
@@ -36,17 +37,15 @@ fn trace_explains_denials_and_closes() {
     harness.send("twin", publish("lab/a", &"x".repeat(300), QOS1, 1));
     harness.connect("esp", clean("esp"));
     harness.send("esp", disconnect());
-    let line = |TraceEntry { packet, detail }| {
+    let line = |packet: TracedPacket| {
         let topic = packet.message.map_or(String::new(), |message| format!(" {}", message.topic));
-        let detail = detail.map_or(String::new(), |detail| format!(": {detail}"));
+        let detail = packet.detail.map_or(String::new(), |detail| format!(": {detail}"));
         format!(
             "{} {:?} {}{topic} {:?}{detail}\n",
             packet.client, packet.direction, packet.packet, packet.reason
         )
     };
-    assert_snapshot!(
-        diagnostics(&mut harness).take_trace().entries.into_iter().map(line).collect::<String>()
-    );
+    assert_snapshot!(harness.node().take_traced().packets.into_iter().map(line).collect::<String>());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Checks that a publish is not acknowledged if all who want it must drop it (checker 99).
 
-use super::cases::{self, is_judged};
+use super::cases::is_judged;
 use super::{Checker, Violation, if_durable};
 use crate::model::{Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::event::DropReason;
@@ -22,11 +22,11 @@ pub(super) const TAKEN_OR_REFUSED: Checker = Checker {
     check: |model| {
         if_durable(model, || {
             if !model.ground.has_exact_timing() {
-                cases::exempt_run("another engine than the simulator");
+                model.cases.exempt_run("another engine than the simulator");
                 return None;
             }
             if !model.scenario.refuses_when_full() {
-                cases::exempt_run("`backlog.when_full` allows drops");
+                model.cases.exempt_run("`backlog.when_full` allows drops");
                 return None;
             }
             untaken_message(model)
@@ -48,7 +48,7 @@ fn untaken_message(model: &Model<'_>) -> Option<Violation> {
         let is_remote = |life: &SessionLifetime<'_>| {
             life.conns.iter().any(|it| model.conns[it].node != model.conns[&message.first().conn].node)
         };
-        let is_judged = is_judged!("drops from full queues",
+        let is_judged = is_judged!(model, "drops from full queues",
             !model.has_lossless_queues(sent) => "the message may predate feature level 7",
             message.sent.len() > 1 => "the message was resent",
             owners().next().is_none() || owners().any(|(life, sub)| !has_durable_queue(model, life, sub))

@@ -1,7 +1,7 @@
 //! Every acknowledgement is well-formed and matches a request (checkers 12, 14 and 40).
 
 use super::{Checker, Verdict, Violation};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use broker_core::event::DropReason;
 use sim::history::{Packet, Publish, Qos, What};
@@ -50,7 +50,7 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
     for place in model.places_of(life) {
         match &model.record(place).what {
             What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => {
-                cases::judged("refused deliveries");
+                model.cases.judged("refused deliveries");
                 refused.insert(ack.id, place);
             }
             What::Sent { packet: Packet::PubRec(ack), .. } => {
@@ -67,7 +67,7 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
                         .any(|(_, why)| matches!(why, DropReason::NotAuthorized | DropReason::PacketTooLarge))
                 };
                 if let Some(refusal) = refused.get(&ack.id)
-                    && is_judged!("refused deliveries",
+                    && is_judged!(model, "refused deliveries",
                         model.record(*refusal).what.conn() != Some(*conn)
                             && delivered.get(&ack.id).and_then(|it| it.tag()).is_some_and(is_withheld)
                             => "the refusal may have been lost, and the broker dropped the message",
@@ -142,7 +142,7 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
                         format!("{name} {id} has {} reasons for {filters} filters", reasons.unwrap_or(0));
                     return Some(Violation::at(model, place, what));
                 }
-                cases::judged("acknowledgements");
+                model.cases.judged("acknowledgements");
                 *count -= 1;
             }
             _ => {}
@@ -161,7 +161,7 @@ fn well_formed(model: &Model<'_>) -> Verdict {
                 .about(publish.tag()),
         ),
         What::Received { .. } => {
-            cases::judged("packets");
+            model.cases.judged("packets");
             None
         }
         _ => None,

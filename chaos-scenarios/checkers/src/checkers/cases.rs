@@ -3,89 +3,25 @@
 //! A verdict alone cannot tell "every case passed" from "every case was exempt". A case is *judged* if the
 //! checker compared it with the invariant. It is *exempt* if the checker skipped it, or if it passed only
 //! because of an exemption. A checker stops counting at its first violation.
-//!
-//! [`Checker`] and `Model` are released types that cannot get new fields, so the counts of the running
-//! checker are kept in a thread-local. They are then stored in [`Coverage::faults`], which campaigns merge
-//! and save.
 
+use crate::case_counter::{JUDGED, RUNS};
 use crate::checkers::{self, Checker};
-use crate::coverage::{CASES_PREFIX, Coverage};
-use std::cell::RefCell;
+use crate::coverage::Coverage;
 use std::collections::BTreeMap;
-
-/// The outcome label of a case that a checker verified. A skipped case is labelled with the name of its
-/// exemption instead.
-const JUDGED: &str = "judged";
-
-/// The label under which a run is counted if a checker skips the whole run.
-const RUNS: &str = "whole runs";
 
 /// The fewest cases of each kind (deliveries, requests, ...) that a checker must verify in the full
 /// campaigns.
 const JUDGED_MIN: u64 = 4;
 
-thread_local! {
-    /// The running checker's counters. Each holds the kind of case (such as deliveries), the outcome (an
-    /// exemption's name or [`JUDGED`]), and the number of such cases.
-    static COUNTS: RefCell<Vec<(&'static str, &'static str, u64)>> = const { RefCell::new(Vec::new()) };
-}
-
 /// Counts one case, such as a delivery, for the running checker. Evaluates to `true` if no
 /// `condition => exemption` pair applies, so that the checker must verify the case. Otherwise the case is
 /// counted under the first exemption that applies.
 macro_rules! is_judged {
-    ($kind:expr $(, $condition:expr => $exemption:expr)* $(,)?) => {
-        $crate::checkers::cases::count_one($kind, $(if $condition { Some($exemption) } else)* { None })
+    ($model:expr, $kind:expr $(, $condition:expr => $exemption:expr)* $(,)?) => {
+        $model.cases.count_one($kind, $(if $condition { Some($exemption) } else)* { None })
     };
 }
 pub(crate) use is_judged;
-
-/// Counts one case for the running checker. Returns `true` if the case has no exemption and must be verified.
-pub(crate) fn count_one(kind: &'static str, exemption: Option<&'static str>) -> bool {
-    count(kind, exemption, 1);
-    exemption.is_none()
-}
-
-/// Counts one case, such as a delivery, that the running checker has verified.
-pub(crate) fn judged(kind: &'static str) {
-    count(kind, None, 1);
-}
-
-/// Counts one case, such as a delivery, that the running checker skips because of `exemption`.
-pub(crate) fn exempt(kind: &'static str, exemption: &'static str) {
-    count(kind, Some(exemption), 1);
-}
-
-/// Counts a run that the checker skips.
-pub(crate) fn exempt_run(exemption: &'static str) {
-    exempt(RUNS, exemption);
-}
-
-/// Adds `cases` to the running checker's counter for `kind`: as skipped if there is an `exemption`, otherwise
-/// as verified.
-pub(crate) fn count(kind: &'static str, exemption: Option<&'static str>, cases: usize) {
-    let outcome = exemption.unwrap_or(JUDGED);
-    COUNTS.with_borrow_mut(|counts| {
-        // Labels are compared by address for speed. `record` merges equal labels that have different
-        // addresses.
-        match counts.iter_mut().find(|known| std::ptr::eq(known.0, kind) && std::ptr::eq(known.1, outcome)) {
-            Some(known) => known.2 += cases as u64,
-            None => counts.push((kind, outcome, cases as u64)),
-        }
-    });
-}
-
-/// Runs `check`, and stores in `coverage`, under the name of `checker`, how many cases it verified or
-/// exempted.
-pub(crate) fn record<T>(checker: &Checker, coverage: &mut Coverage, check: impl FnOnce() -> T) -> T {
-    COUNTS.take();
-    let result = check();
-    for (kind, outcome, cases) in COUNTS.take().into_iter().filter(|(.., cases)| *cases > 0) {
-        let outcomes = coverage.faults.entry(format!("{CASES_PREFIX}{}: {kind}", checker.name)).or_default();
-        *outcomes.entry(outcome.to_owned()).or_default() += cases;
-    }
-    result
-}
 
 /// How many cases of one kind, such as deliveries, a checker has judged or exempted.
 #[derive(Clone, Copy, Debug)]
@@ -100,8 +36,8 @@ pub struct Cases<'c> {
 impl<'c> Cases<'c> {
     /// The counts of verified and exempt cases that `coverage` holds, ordered by checker number.
     pub fn all(coverage: &'c Coverage) -> Vec<Self> {
-        let all = coverage.faults.iter().filter_map(|(key, outcomes)| {
-            let (name, kind) = key.strip_prefix(CASES_PREFIX)?.split_once(": ")?;
+        let all = coverage.cases.iter().filter_map(|(key, outcomes)| {
+            let (name, kind) = key.split_once(": ")?;
             Some(Cases {
                 checker: checkers::ALL.iter().find(|checker| checker.name == name)?,
                 kind,
@@ -154,20 +90,28 @@ pub fn below_minimum(coverage: &Coverage) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::case_counter::CaseCounter;
+    use crate::checkers::history_builder::HistoryBuilder;
+    use crate::model::Model;
 
     /// The coverage of a run in which every checker judges `judged` deliveries and exempts three.
     fn coverage(judged: u64) -> Coverage {
         let mut coverage = Coverage::default();
+        let builder = HistoryBuilder::new();
+        let model = Model::new(&builder.scenario, &builder.history);
+        model.cases.judged("deliveries of an earlier checker");
         for checker in checkers::ALL {
-            let is_judged = |case| is_judged!("deliveries", case < 1 => "rare", case < 3 => "frequent");
-            record(checker, &mut coverage, || (0..judged + 3).filter(|case| is_judged(*case)).count());
+            let is_judged =
+                |case| is_judged!(model, "deliveries", case < 1 => "rare", case < 3 => "frequent");
+            model.cases.record(checker.name, &mut coverage, || {
+                (0..judged + 3).filter(|case| is_judged(*case)).count()
+            });
         }
         coverage
     }
 
     #[test]
     fn a_case_counts_under_its_first_exemption() {
-        judged("deliveries of an earlier checker");
         let coverage = coverage(5);
         let all = Cases::all(&coverage);
         assert_eq!(all.len(), checkers::ALL.len());
@@ -180,7 +124,8 @@ mod tests {
         assert_eq!(below_minimum(&coverage(JUDGED_MIN)), [""; 0]);
         assert_eq!(below_minimum(&coverage(0))[0], "AckOwned judged 0 deliveries, expected 4; 3 were exempt");
         let mut skipped = Coverage::default();
-        record(&checkers::ALL[0], &mut skipped, || exempt_run("another engine"));
+        let cases = CaseCounter::default();
+        cases.record(checkers::ALL[0].name, &mut skipped, || cases.exempt_run("another engine"));
         assert_eq!(below_minimum(&skipped)[0], "AckOwned met no case");
     }
 }

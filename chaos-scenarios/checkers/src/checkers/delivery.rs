@@ -5,7 +5,7 @@
 
 use super::messages::{Stability, has_ordered_topics, may_drop_unseen};
 use super::{Checker, Verdict, Violation, backpressure, if_durable};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::availability::before;
 use crate::model::{
     Began, Conn, LifetimeId, Missing, Model, Owed, Published, SessionLifetime, Sub, garbled_at,
@@ -219,7 +219,7 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
                 && sub.matches(&message.topic)
         });
         if let Some(sub) = asked
-            && is_judged!("deliveries", has_reason(model, life, message) => HAS_REASON)
+            && is_judged!(model, "deliveries", has_reason(model, life, message) => HAS_REASON)
             && !arrived.contains(&(life.no, message.tag))
         {
             let what = format!(
@@ -241,7 +241,7 @@ fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violatio
 /// violation.
 pub(super) fn first_missing<'m>(model: &'m Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<&'m Owed> {
     model.owed.iter().filter(|owed| concerned(owed)).find(|owed| {
-        cases::count_one("owed deliveries", exemption(owed, true)) && owed.missing == Missing::Silently
+        model.cases.count_one("owed deliveries", exemption(owed, true)) && owed.missing == Missing::Silently
     })
 }
 
@@ -264,7 +264,7 @@ fn first_loss(model: &Model<'_>, may_drop: bool) -> Option<Violation> {
             true => "acknowledged messages for durable sessions",
             false => "acknowledged messages for clean sessions",
         };
-        cases::count_one(kind, claim.owed.map_or_else(Some, |owed| exemption(owed, may_drop)));
+        model.cases.count_one(kind, claim.owed.map_or_else(Some, |owed| exemption(owed, may_drop)));
     });
     let lost =
         model.owed.iter().find(|it| it.missing == Missing::Silently && exemption(it, may_drop).is_none());
@@ -374,7 +374,7 @@ fn missed(
             let is_queued = |other: &Sub<'_>| {
                 other.options.qos.min(message.qos) > sub.options.qos && other.matches(&message.topic)
             };
-            let is_judged = is_judged!("deliveries without a fault",
+            let is_judged = is_judged!(model, "deliveries without a fault",
                 has_client_fault(model, conn, sent_at) => "a fault affected the subscriber",
                 is_throttled && conn.closed.is_some() => "a threshold limits throughput, and the subscriber left",
                 !life.at_rest && subs.iter().any(is_queued) => "the message may still be queued",
@@ -433,7 +433,7 @@ fn is_deliverable(
 ) -> bool {
     let (from, until) = (before(sent_at, QOS0_DELAY_MAX), sent_at + QOS0_DELAY_MAX);
     let is_stable = stability.holds(sent_at, until) && has_ordered_topics(model);
-    is_judged!("publishes",
+    is_judged!(model, "publishes",
         !is_stable && !model.ground.calm(from, until) => "a node, a link or a leader was unstable",
         has_client_fault(model, publisher, sent_at) => "a fault affected the publisher",
         model.may_have_expired(message, model.ground.last_at) => "the message may expire",

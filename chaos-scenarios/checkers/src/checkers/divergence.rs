@@ -2,7 +2,6 @@
 //! (checker 49).
 
 use super::{Checker, Verdict, Violation};
-use crate::checkers::cases;
 use crate::model::Model;
 use broker_core::event::Event;
 use sim::history::{What, group_name};
@@ -23,7 +22,7 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
     let mut faults = model.scenario.faults.iter();
     let loses_data =
         faults.any(|fault| matches!(fault.kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }));
-    cases::count("runs of several nodes", None, model.ground.is_cluster().into());
+    model.cases.count("runs of several nodes", None, model.ground.is_cluster().into());
     let has_rot = |node| {
         model
             .scenario

@@ -89,7 +89,7 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
         let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
         // Expiry intervals count whole seconds, so a wait of less than a second has no visible effect.
         let may_have_waited = delivered_at >= sent_at + Duration::from_secs(1);
-        is_judged!("deliveries with an expiry",
+        is_judged!(model, "deliveries with an expiry",
             waited.is_none() && may_have_waited => "the message's time in the queue is unknown",
         );
         let Some(waited) = waited else { continue };

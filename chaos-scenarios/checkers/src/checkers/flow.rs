@@ -1,7 +1,6 @@
 //! Checks the packet identifiers of deliveries, and the client's Receive Maximum (checkers 13 and 33).
 
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::checkers::cases;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use bytestring::ByteString;
 use sim::history::{Packet, Qos, Tag, What};
@@ -35,7 +34,7 @@ fn id_unique(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation>
     for place in model.places_of(life) {
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
-                cases::judged("QoS 1 and 2 deliveries");
+                model.cases.judged("QoS 1 and 2 deliveries");
                 if publish.id == 0 {
                     let what = "a PUBLISH with QoS 1 or 2 has identifier 0".to_owned();
                     return Some(Violation::at(model, place, what).about(publish.tag()));
@@ -81,7 +80,7 @@ pub(super) fn beyond(
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
                 in_flight.insert(publish.id);
-                cases::count(
+                model.cases.count(
                     "deliveries that reach Receive Maximum",
                     None,
                     (in_flight.len() >= most.into()).into(),

@@ -7,7 +7,7 @@
 //! A health report may be wrong for [`LAG_MAX`] after each change in the cluster.
 
 use super::{Checker, Verdict, Violation};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::{Model, RecordIndex, Window};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
@@ -60,16 +60,16 @@ fn lasting_error(model: &Model<'_>) -> Option<Violation> {
             if !is_delayed(model, *since, place) {
                 return Some(Violation::at(model, *since, what.clone()));
             }
-            cases::exempt("comparisons", "a fault delayed frames, disks or timers");
+            model.cases.exempt("comparisons", "a fault delayed frames, disks or timers");
             // The report must be corrected once the delay has ended.
             *since = place;
         }
         match truth.apply(&record.what) {
             Change::Nothing => {}
-            Change::World => wrong = truth.first_error().map(|what| (place, what)),
+            Change::World => wrong = truth.first_error(model).map(|what| (place, what)),
             Change::Report => {
                 let since = wrong.map_or(place, |(since, _)| since);
-                wrong = truth.first_error().map(|what| (since, what));
+                wrong = truth.first_error(model).map(|what| (since, what));
             }
         }
     }
@@ -216,9 +216,11 @@ impl<'a> Truth<'a> {
         Change::World
     }
 
-    fn first_error(&self) -> Option<String> {
+    fn first_error(&self, model: &Model<'_>) -> Option<String> {
         let has_problem = self.reports.values().any(|report| !report.problems.is_empty());
-        if self.reports.is_empty() || !is_judged!("comparisons", has_problem => "a node reports a problem") {
+        if self.reports.is_empty()
+            || !is_judged!(model, "comparisons", has_problem => "a node reports a problem")
+        {
             return None;
         }
         let is_transitive = self.link_ends.iter().all(|&(one, via)| {

@@ -1,7 +1,6 @@
 //! Clusters whose members run different versions (checkers 42 and 44).
 
 use super::{CONTEXT_SEPARATOR, Checker, Verdict, Violation};
-use crate::checkers::cases;
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
@@ -54,7 +53,7 @@ fn too_early(model: &Model<'_>) -> Option<Violation> {
     for account in accounts(model) {
         let before = known.insert(account.node, account);
         let Some(before) = before.filter(|before| before.level < account.level) else { continue };
-        cases::judged("raised levels");
+        model.cases.judged("raised levels");
         let is_old =
             |member: &&NodeId| model.ground.program(**member, model.at(account.place)) < account.level;
         let mut stay = account.members.iter().filter(|member| before.members.contains(member));
@@ -162,7 +161,7 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
             None
         }
         What::PeerUp { .. } => {
-            cases::judged("links");
+            model.cases.judged("links");
             None
         }
         What::Broker { node, event: Event::PeerFrameRefused { peer } } => {

@@ -2,7 +2,7 @@
 
 use super::client::owners;
 use super::{CONVERGES, Checker, Verdict, Violation, backpressure, levels};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model, RecordIndex, Window};
 use broker_core::auth::Action;
@@ -82,7 +82,9 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
         let too_soon = keep_alive_s == 0 || silent + slack < limit;
         let disturbed = model.ground.disturbed(model.at(before), model.at(place));
         let is_excused = too_soon && (delayed.is_some() || unheard || disturbed);
-        if is_judged!("keep-alive timeouts", is_excused => "a fault may have delayed packets") && too_soon {
+        if is_judged!(model, "keep-alive timeouts", is_excused => "a fault may have delayed packets")
+            && too_soon
+        {
             let what = format!(
                 "{} was closed for a keep-alive timeout after {:.1} s of silence; its keep alive is \
                  {keep_alive_s} s",
@@ -219,10 +221,10 @@ fn converges(model: &Model<'_>) -> Verdict {
         return Verdict::Violated(Violation::at(model, down.place, what));
     }
     let What::End { restless } = &model.record(end).what else { return Verdict::Holds };
-    cases::count("clients", None, model.scenario.clients.len().saturating_sub(restless.len()));
+    model.cases.count("clients", None, model.scenario.clients.len().saturating_sub(restless.len()));
     let mut unfinished = restless.iter();
     if let Some(client) = unfinished.find(|client| {
-        is_judged!("clients",
+        is_judged!(model, "clients",
             is_shut_out(model, **client) => "the client is rightly refused",
             is_replaced_unseen(model, **client, end) => "an unanswered CONNECT replaced the session",
         )

@@ -66,7 +66,7 @@ fn must_survive(model: &Model<'_>, owed: &Owed) -> bool {
         });
         of_message.flat_map(|(_, drops)| drops)
     };
-    is_judged!("queued messages whose read permission was withdrawn",
+    is_judged!(model, "queued messages whose read permission was withdrawn",
         !clients.all(|client| allowed(client, (Instant::ZERO, queued_at))) => "the denial may be older",
         !life.at_rest || !allowed(client, (end, end)) => "the client does not get the permission back",
         !is_allowed(model, message) || model.may_have_expired(message, end) => "the message may be forbidden, or expire",

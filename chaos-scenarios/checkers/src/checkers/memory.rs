@@ -2,7 +2,6 @@
 
 use super::flow::beyond;
 use super::{Checker, Verdict, Violation};
-use crate::checkers::cases;
 use crate::model::{Conn, Grant, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::limits::Limits;
 use sim::history::{Packet, What};
@@ -116,7 +115,7 @@ fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Opti
             })
         });
         let places: Vec<RecordIndex> = waiting.map(|delivery| delivery.place).collect();
-        cases::judged("queues of absent clients");
+        model.cases.judged("queues of absent clients");
         (places.len() > most).then(|| {
             let what = format!("{} messages were queued at once, but the limit is {most}", places.len(),);
             Violation::at(model, places[places.len() - 1], what).after([asked])

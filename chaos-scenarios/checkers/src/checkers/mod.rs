@@ -277,19 +277,13 @@ const ACROSS_BRIDGES: [u8; 27] = [
     outcomes::OUTCOMES.number,
 ];
 
-/// Judges a run by all checkers that apply to it, in the order of their numbers.
-pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
-    judge_and_count(model, &mut Coverage::default())
-}
-
-/// Like [`judge`], and counts in `coverage` how many cases (such as deliveries) each checker verified or
-/// skipped.
-#[doc(hidden)]
-pub fn judge_and_count(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checker, Verdict)> {
+/// Judges a run by all checkers that apply to it, in the order of their numbers. Counts in `coverage` how many
+/// cases (such as deliveries) each checker verified or skipped.
+pub fn judge(model: &Model<'_>, coverage: &mut Coverage) -> Vec<(&'static Checker, Verdict)> {
     let verdicts = all().iter().filter_map(|checker| {
-        cases::record(checker, coverage, || {
+        model.cases.record(checker.name, coverage, || {
             if !applies(model, checker.number) {
-                cases::exempt_run("two bridged sites");
+                model.cases.exempt_run("two bridged sites");
                 return None;
             }
             Some((checker, (checker.check)(model)))
@@ -390,7 +384,7 @@ impl fmt::Display for Violation {
 fn if_durable(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {
     match model.ground.forgetful() {
         Some(why) => {
-            cases::exempt_run(why);
+            model.cases.exempt_run(why);
             Verdict::Unknown(why.to_owned())
         }
         None => Verdict::first(judge()),

@@ -2,7 +2,7 @@
 //! a refusal without its option.
 
 use super::acknowledged_drops::may_be_denied;
-use super::cases::{self, is_judged};
+use super::cases::is_judged;
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
 use crate::model::{Conn, Model, POLICY_DELAY, Published, RecordIndex};
 use broker_core::FeatureLevel;
@@ -30,7 +30,7 @@ pub(super) const OPTIONS_APPLIED: Checker = Checker {
     check: |model| {
         if_durable(model, || {
             if !model.ground.has_exact_timing() {
-                cases::exempt_run("another engine than the simulator");
+                model.cases.exempt_run("another engine than the simulator");
                 return None;
             }
             [accepted_connect, accepted_character, granted_filter, lost_upgraded_message, wrong_overflow]
@@ -47,7 +47,7 @@ fn accepted_connect(model: &Model<'_>) -> Option<Violation> {
         {
             return None;
         }
-        cases::judged("forbidden CONNECT packets");
+        model.cases.judged("forbidden CONNECT packets");
         let what = format!("connection {} was accepted with a forbidden identifier or will topic", conn.id);
         Some(Violation::at(model, conn.accepted()?, what))
     })
@@ -57,7 +57,7 @@ fn accepted_character(model: &Model<'_>) -> Option<Violation> {
     let is_forbidden =
         |it: &&Published<'_>| model.refuses_characters(&model.conns[&it.first().conn], it.topic.as_str());
     model.published.values().filter(is_forbidden).find_map(|message| {
-        cases::judged("topics with a forbidden character");
+        model.cases.judged("topics with a forbidden character");
         let place = message.acknowledged.or_else(|| first_delivery(model, message))?;
         let what = format!("{} was accepted, although its topic has a forbidden character", message.tag);
         Some(Violation::at(model, place, what).about(message.tag))
@@ -66,7 +66,7 @@ fn accepted_character(model: &Model<'_>) -> Option<Violation> {
 
 fn granted_filter(model: &Model<'_>) -> Option<Violation> {
     model.subs.iter().flatten().filter(|sub| model.is_wide(sub)).find_map(|sub| {
-        cases::judged("wide subscriptions");
+        model.cases.judged("wide subscriptions");
         let (place, _) = sub.granted()?;
         (sub.is_shared() || !model.scenario.has_option(BrokerOption::WideSubscriptions)).then(|| {
             let what = format!(
@@ -87,7 +87,7 @@ fn lost_upgraded_message(model: &Model<'_>) -> Option<Violation> {
                 .iter()
                 .filter(|it| !it.is_shared() && !it.options.no_local && it.matches(&message.topic));
             let is_due = plain.any(|sub| model.surely(life.no, sub, sent, stored) > Some(Qos::AtMostOnce))
-                && is_judged!("upgraded messages",
+                && is_judged!(model, "upgraded messages",
                     !life.at_rest => NOT_AT_REST,
                     model.may_have_expired(message, model.ground.last_at)
                         || model.was_dropped_while_alive(life, tag) => "the message may have been dropped",
@@ -120,7 +120,7 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
         let sent_at = model.at(first.place);
         // A report with only a count does not say which of the missing messages it means.
         let is_counted = matches!(model.record(place).what, What::Broker { event: Event::BacklogDropped { .. }, .. });
-        let is_plain = is_judged!("drops from full queues",
+        let is_plain = is_judged!(model, "drops from full queues",
             message.retain || message.sent.len() > 1 => "the message is retained or was resent",
             is_counted && model.may_have_expired(message, model.ground.last_at) => "the message may have expired instead",
             conns.clone().any(|conn| conn.expiry_s().0 == 0) => "the session may be clean",
@@ -133,7 +133,7 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
             return None;
         } else if refuses {
             let may_be_locked = sessions().any(|(life, ..)| may_be_denied(model, life));
-            if !is_judged!("drops under refuse", may_be_locked => "the queue may be locked") {
+            if !is_judged!(model, "drops under refuse", may_be_locked => "the queue may be locked") {
                 return None;
             }
             "its publish had to be refused".to_owned()
@@ -145,7 +145,7 @@ fn wrong_overflow(model: &Model<'_>) -> Option<Violation> {
             let mut earlier = conns.filter(|conn| conn.opened < place);
             let may_keep = subs().any(|sub| sub.options.qos == Qos::ExactlyOnce)
                 || earlier.any(|conn| left_at(model, conn).is_none_or(|at| sent_at < at));
-            if !is_judged!("drops under drop_oldest", may_keep => "the oldest message may be in flight") {
+            if !is_judged!(model, "drops under drop_oldest", may_keep => "the oldest message may be in flight") {
                 return None;
             }
             let later = sessions().flat_map(|(.., deliveries)| deliveries).filter(|it| it.place > place);

@@ -1,7 +1,7 @@
 //! The order of deliveries (checker 15).
 
 use super::{Checker, Violation, if_durable};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::bridges::Bridges;
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::event::{DropReason, Event};
@@ -55,7 +55,9 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     && sub.matches(&message.topic)
             });
             if shared || message.will_of.is_some() {
-                cases::exempt(DELIVERIES, if shared { "a shared subscription matches" } else { "a will" });
+                model
+                    .cases
+                    .exempt(DELIVERIES, if shared { "a shared subscription matches" } else { "a will" });
                 continue;
             }
             let bridges = bridges.as_ref().filter(|bridges| bridges.crosses(message, delivery.client));
@@ -88,7 +90,7 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                         message.expiry_s.is_some_and(|expiry_s| age_s > u64::from(expiry_s))
                             || model.drops.contains_key(&(Some(life.client_id), message.tag))
                     };
-                    let is_judged = is_judged!(DELIVERIES,
+                    let is_judged = is_judged!(model, DELIVERIES,
                         !is_ordered => "the message was resent after the later one",
                         message.qos == Qos::AtLeastOnce && !entirely_before(model, message, later)
                             && has_dropped_oldest(model, life, message.first().place..other.place)
@@ -122,7 +124,7 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                     return Some(because.after([other.place, message.first().place, later.first().place]));
                 }
                 _ => {
-                    cases::judged(DELIVERIES);
+                    model.cases.judged(DELIVERIES);
                     last.extend(keys.iter().map(|key| (*key, (delivery, message))));
                 }
             }

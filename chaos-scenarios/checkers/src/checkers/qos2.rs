@@ -1,7 +1,7 @@
 //! Exactly-once delivery (checkers 3, 6 and 7).
 
 use super::{Checker, NOT_AT_REST, Violation, if_durable};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::bridges::Bridges;
 use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::FeatureLevel;
@@ -64,7 +64,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
             let Some(message) = model.published.get(&tag) else { continue };
             let bridge = bridges.as_ref().filter(|bridges| bridges.crosses(message, model.client_of(life)));
             let exact = message.qos == Qos::ExactlyOnce
-                && is_judged!("received QoS 2 messages",
+                && is_judged!(model, "received QoS 2 messages",
                     !model.sent_in_one_life(message) => "the message may have been sent in several sessions",
                     is_refused_at_level_1(model, message) => "a retransmission was refused at feature level 1",
                     bridge.is_some_and(|it| it.may_repeat(message)) => "a bridge may repeat the message",
@@ -130,7 +130,7 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
         for (place, packet) in received_in(model, life) {
             match packet {
                 Packet::PubRel(rel) => {
-                    cases::judged("PUBREL packets");
+                    model.cases.judged("PUBREL packets");
                     released.insert(rel.id, place);
                 }
                 Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
@@ -197,7 +197,7 @@ pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> 
             let silent = exchange.received.is_some() && exchange.released.is_none();
             let again = exchange.released.is_some_and(|(_, conn)| conn != last.id) && !exchange.completed;
             let is_judged = exchange.tag.is_none_or(&concerned)
-                && is_judged!("QoS 2 exchanges", !life.at_rest => NOT_AT_REST);
+                && is_judged!(model, "QoS 2 exchanges", !life.at_rest => NOT_AT_REST);
             if is_judged && (silent || again) {
                 let what = match silent {
                     true => format!("PUBREC {id} was sent, but PUBREL never arrived"),

@@ -1,7 +1,6 @@
 //! The `$SYS` reports of nodes (checker 41).
 
 use super::{Checker, Verdict, Violation};
-use crate::checkers::cases;
 use crate::model::{Model, SessionLifetime};
 use broker_core::ids::NodeId;
 use sim::history::{Packet, Publish, Qos, What};
@@ -27,7 +26,7 @@ fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
             continue;
         };
         let Some(rest) = publish.topic.strip_prefix("$SYS/") else { continue };
-        cases::judged("$SYS messages");
+        model.cases.judged("$SYS messages");
         let wrong = |what: String| Some(Violation::at(model, place, what));
         if publish.qos != Qos::AtMostOnce {
             return wrong(format!("{} was delivered with a QoS above 0", publish.topic));

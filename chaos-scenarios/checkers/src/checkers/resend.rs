@@ -3,7 +3,7 @@
 use super::delivery::HAS_REASON;
 use super::messages::has_ordered_topics;
 use super::{Checker, NOT_AT_REST, Verdict, Violation, if_durable};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::availability::NEVER;
 use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
@@ -173,7 +173,7 @@ fn resends_on(
     let forgotten =
         unanswered.iter().filter(|open| concerned(open.tag) && open.place < accepted).find(|open| {
             let is_missing = !again.contains(&open.place);
-            is_judged!("unacknowledged deliveries at a reconnect",
+            is_judged!(model, "unacknowledged deliveries at a reconnect",
                 is_missing && answered_early.contains(&open.publish.id) => "the client acknowledged first",
                 is_missing && life.conns.last() != Some(&conn.id) => "the connection may have ended first",
                 is_missing && !life.at_rest => NOT_AT_REST,
@@ -206,7 +206,7 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     for &place in &conn.places {
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
-                cases::judged("QoS 1 and 2 deliveries");
+                model.cases.judged("QoS 1 and 2 deliveries");
                 let tag = publish.tag();
                 if let Some((before, first, answered)) = sent.get(&publish.id)
                     && *before == tag
@@ -257,7 +257,7 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
             *exclusive.entry(conn.id).or_insert_with(|| exclusive_from(model, conn))
         };
         let is_judged = concerned(message)
-            && is_judged!("first deliveries",
+            && is_judged!(model, "first deliveries",
                 model.at(message.first().place) < exclusive_from()
                     => "an earlier connection may have been sent the message",
             );

@@ -4,7 +4,7 @@ use super::delivery::HAS_REASON;
 use super::messages::{has_ordered_topics, may_drop_unseen, observed_writes};
 use super::timing::drained_at;
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::bridges::Bridges;
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::auth::Action;
@@ -124,7 +124,7 @@ fn local_writes<'a>(bridges: &Bridges<'_, '_>, writes: &Writes<'a>, site: usize)
 /// before any subscription asked for it.
 fn stale(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     reads(model, writes, life).find_map(|Read { topic, tag, write, requested, delivered }| {
-        cases::judged("reads of retained messages");
+        model.cases.judged("reads of retained messages");
         let precedes = |other: &Write| {
             write.surely_before(other) || write.acknowledged.is_some_and(|done| done < other.first())
         };
@@ -263,7 +263,7 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
             // Any later retained publish may be the one that was delivered, so assume the lowest QoS.
             let qos = later.iter().map(|later| later.qos).fold(write.qos.min(granted), Qos::min);
             let exact = (qos != Qos::AtMostOnce || gets_qos0) && ((stays && life.at_rest) || *is_drained);
-            let is_judged = is_judged!("retained messages at a SUBSCRIBE",
+            let is_judged = is_judged!(model, "retained messages at a SUBSCRIBE",
                 !may_receive(model, life, topic) => "the message may be forbidden",
                 !(exact || (stays && calm_around(model, life, sub, answered))) => "the message may be lost or in transit",
                 has_reason(model, life, &later) => HAS_REASON,
@@ -382,7 +382,7 @@ fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vio
             continue;
         };
         let Some(message) = model.published.get(&tag) else { continue };
-        cases::judged("deliveries with RETAIN");
+        model.cases.judged("deliveries with RETAIN");
         if !message.retain {
             let what = format!("{tag} was delivered with RETAIN, but published without it");
             return Some(
@@ -494,7 +494,7 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                 let publisher = model.conns.get(&write.sent[0].1);
                 let may_be_denied = |conn| model.allowed(conn, Action::Publish, topic) != Some(true);
                 let is_judged = around
-                    && is_judged!("retained publishes during a SUBSCRIBE",
+                    && is_judged!(model, "retained publishes during a SUBSCRIBE",
                         !alone => "another retained publish was concurrent",
                         !exact => "the message has QoS 0 or an expiry",
                         has_reason(model, life, &[write]) => HAS_REASON,

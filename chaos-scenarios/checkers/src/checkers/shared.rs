@@ -63,7 +63,7 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<Lifet
         // A QoS 1 message that was sent twice may be two messages.
         let is_resent =
             !model.sent_in_one_life(message) || (message.qos == Qos::AtLeastOnce && message.was_resent());
-        if !is_judged!("messages of groups", is_resent => "the message was resent") {
+        if !is_judged!(model, "messages of groups", is_resent => "the message was resent") {
             return None;
         }
         list.windows(2).find_map(|pair| {

@@ -22,7 +22,8 @@ pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     statement: "without faults, a request is answered within 3 s of the previous answer, and a client that retries is accepted within the same time",
     clause: "ours",
     check: |model| {
-        let is_judged = is_judged!("runs", model.scenario.is_throttled() => "a threshold limits throughput");
+        let is_judged =
+            is_judged!(model, "runs", model.scenario.is_throttled() => "a threshold limits throughput");
         Verdict::first(is_judged.then(|| unanswered(model).or_else(|| shut_out(model))).flatten())
     },
 };
@@ -123,7 +124,7 @@ fn waited(
     let from = model.at(asked).max(answered_at);
     let due_at = from + RESPONSE_MAX;
     let is_late = until.min(conn.kept_until) > due_at;
-    is_judged!("requests", is_late && !is_faultless(model, conn, from, due_at) => "a fault was active")
+    is_judged!(model, "requests", is_late && !is_faultless(model, conn, from, due_at) => "a fault was active")
         && is_late
 }
 

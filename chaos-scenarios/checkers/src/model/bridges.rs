@@ -296,6 +296,11 @@ impl<'m, 'a> Bridges<'m, 'a> {
             .map(|spec| spec.limits.packet_bytes_max)
             .chain(applied(BridgeCommand::LimitPackets).then_some(BridgeCommand::PACKET_BYTES_MAX));
         let properties = publish.user_properties.iter().map(|(name, value)| 5 + name.len() + value.len());
+        let others = [publish.content_type.as_ref(), publish.response_topic.as_ref()].into_iter().flatten();
+        let properties = properties
+            .chain(others.map(|text| 3 + text.len()))
+            .chain(publish.correlation.as_ref().map(|data| 3 + data.len()))
+            .chain(publish.payload_is_utf8.map(|_| 2));
         let texts = self.remote_prefix.len() + publish.topic.len() + properties.sum::<usize>();
         let bytes = PACKET_OVERHEAD_BYTES + texts + publish.payload.len();
         let is_narrowed = TopicName::parse(publish.topic.clone()).is_ok_and(|it| self.is_narrowed(&it, site));

@@ -33,11 +33,12 @@ pub use fault_timeline::{Down, FaultTimeline, LATE_DETACH, SETTLING, Window};
 pub(crate) use options::POLICY_DELAY;
 pub use owed::{Missing, Owed};
 pub use publishes::{Published, Sending};
-pub use session_lifetimes::{Began, Expectation, Gone, SessionLifetime, seconds_between};
+pub use session_lifetimes::{Began, Expectation, Gone, SessionLifetime};
 pub use subscriptions::{Grant, Sub};
 pub(crate) use tenure::{garbled_at, held_until};
 pub use writes::Write;
 
+use crate::case_counter::CaseCounter;
 use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::auth::Action;
@@ -95,6 +96,8 @@ pub struct Model<'a> {
     pub owed: Vec<Owed>,
     /// The largest payload that anybody sent, in bytes.
     pub payload_bytes_max: u64,
+    /// The cases that the running checker has judged or exempted.
+    pub(crate) cases: CaseCounter,
 }
 
 impl<'a> Model<'a> {
@@ -121,6 +124,7 @@ impl<'a> Model<'a> {
             writes: writes::read(history),
             owed: Vec::new(),
             payload_bytes_max: payload_bytes_max(history),
+            cases: CaseCounter::default(),
         };
         model.subs = subscriptions::read(&model);
         model.published = publishes::read(&model);

@@ -343,8 +343,3 @@ fn restless(history: &History, ground: &FaultTimeline<'_>) -> Vec<ClientNo> {
         _ => Vec::new(),
     }
 }
-
-/// The seconds from `earlier` to `later`, for use in violation reports.
-pub fn seconds_between(earlier: Instant, later: Instant) -> f64 {
-    later.saturating_since(earlier).as_secs_f64()
-}

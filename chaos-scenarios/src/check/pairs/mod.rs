@@ -11,7 +11,7 @@ mod features;
 pub use features::{FEATURES, Feature};
 
 use super::first_site;
-use chaos_checkers::coverage::{Coverage, EFFECTS_PREFIX};
+use chaos_checkers::coverage::Coverage;
 use chaos_checkers::model::Model;
 use evidence::Evidence;
 use std::collections::BTreeMap;
@@ -37,27 +37,22 @@ pub(super) fn record(model: &Model<'_>, situations: &BTreeMap<&'static str, u32>
     let run = Evidence::new(model, situations);
     let features = FEATURES.iter().filter(|feature| (feature.took_effect)(&run));
     let names = features.map(|feature| feature.name).chain(faults::effective(&run));
-    coverage.faults.insert(EFFECTS_PREFIX.to_owned(), names.map(|name| (name.to_owned(), 1)).collect());
+    coverage.effects = names.map(|name| (name.to_owned(), 1)).collect();
 }
 
 /// Adds the pairs of one `run` to `total`.
 pub(crate) fn count(run: &Coverage, total: &mut Coverage) {
-    let Some(effects) = run.faults.get(EFFECTS_PREFIX) else { return };
-    for (index, first) in effects.keys().enumerate() {
-        let row = total.faults.entry(row_key(first)).or_default();
-        for second in effects.keys().skip(index) {
+    for (index, first) in run.effects.keys().enumerate() {
+        let row = total.pairs.entry(first.clone()).or_default();
+        for second in run.effects.keys().skip(index) {
             *row.entry(second.clone()).or_default() += 1;
         }
     }
 }
 
-fn row_key(name: &str) -> String {
-    format!("{EFFECTS_PREFIX} with {name}")
-}
-
 /// The number of runs in which both `one` and `other` took effect.
 pub fn runs(coverage: &Coverage, one: &str, other: &str) -> u64 {
-    let row = coverage.faults.get(&row_key(one.min(other)));
+    let row = coverage.pairs.get(one.min(other));
     row.and_then(|row| row.get(one.max(other))).copied().unwrap_or(0)
 }
 
@@ -82,7 +77,7 @@ pub fn missing(coverage: &Coverage) -> Vec<[&'static str; 2]> {
 /// The number of pairs that have enough runs, and a list of the others, which is shortened unless
 /// `lists_all`. Empty if no run counts.
 pub(crate) fn describe(coverage: &Coverage, lists_all: bool) -> String {
-    if !coverage.faults.contains_key(EFFECTS_PREFIX) {
+    if coverage.effects.is_empty() {
         return String::new();
     }
     let (mut missing, total) = (missing(coverage), all().count());
@@ -108,7 +103,7 @@ pub(crate) fn describe(coverage: &Coverage, lists_all: bool) -> String {
 
 /// The runs of all pairs, as the lower half of a matrix, in blocks that fit a terminal.
 pub fn matrix(coverage: &Coverage) -> String {
-    if !coverage.faults.contains_key(EFFECTS_PREFIX) {
+    if coverage.effects.is_empty() {
         return "\nno pairs: they are counted for simulated clusters, as in `chaos run --cluster`\n"
             .to_owned();
     }

@@ -10,11 +10,12 @@ use crate::explain::why::why;
 use crate::generate::families;
 use crate::generate::scenario_file::ScenarioFile;
 use crate::generate::seeded_bugs::SeededBug;
+use broker_core::broker::OpenOptions;
 use broker_core::ids::NodeId;
 use broker_core::internal::architecture::ownership::describe_frame;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
-use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
+use broker_core::{Broker, Input, Output, Setup};
 use bytes::Bytes;
 use sim::history::{NodeDown, Qos, Record, Subscription, Version, What};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
@@ -34,18 +35,14 @@ struct TamperingBroker {
 }
 
 impl Opener for Tampering {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    fn open_as(
+    fn open(
         &self,
-        program: FeatureLevel,
+        options: OpenOptions,
         setup: Setup,
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        let core = Production.open_as(program, setup, recovered, now)?;
+        let core = Production.open(options, setup, recovered, now)?;
         Ok(Box::new(TamperingBroker { core, tampering: *self }))
     }
 }
@@ -176,7 +173,7 @@ fn the_timeline_marks_a_lost_message_at_the_end_of_the_run_and_its_evidence_apar
         replay: "",
         commit: None,
     };
-    let page = report.page_with(account.as_ref());
+    let page = report.page(account.as_ref());
     let data = page.split_once(r#"id="data">"#).and_then(|(_, rest)| rest.split_once("</script>"));
     let data: serde_json::Value =
         serde_json::from_str(data.expect("the page has data").0).expect("it is JSON");

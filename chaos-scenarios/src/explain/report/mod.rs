@@ -39,23 +39,9 @@ pub struct Report<'a> {
 
 impl Report<'_> {
     /// The report as text: the verdict, the scenario's schedule, the reason for the failure, the history
-    /// records that led to it, and the command that replays the run.
-    pub fn text(&self) -> String {
-        self.text_with(None)
-    }
-
-    /// Like [`Report::text`], and also lists the steps inside the broker that `account` has traced.
-    #[doc(hidden)]
-    pub fn text_with(&self, account: Option<&Account>) -> String {
-        self.text_with_exemptions(account, &[])
-    }
-
-    /// Like [`Report::text_with`], and also names the violations that a known limitation excuses.
-    pub(crate) fn text_with_exemptions(
-        &self,
-        account: Option<&Account>,
-        exempt: &[ViolatedInvariant],
-    ) -> String {
+    /// records that led to it, and the command that replays the run. It also lists the steps inside the
+    /// broker that `account` has traced, and the violations in `exempt`, which a known limitation excuses.
+    pub(crate) fn text(&self, account: Option<&Account>, exempt: &[ViolatedInvariant]) -> String {
         let Report { scenario, outcome, trial, .. } = self;
         let mut text = self.first_line();
         // Writing to a string cannot fail.
@@ -138,17 +124,12 @@ impl Report<'_> {
         text
     }
 
-    /// The report as an HTML page, with all packets and frames.
+    /// The report as an HTML page, with all packets and frames. It also shows the summary and the lost
+    /// frames and writes of `account`.
     ///
     /// # Panics
     /// If the outcome has no events.
-    pub fn page(&self) -> String {
-        self.page_with(None)
-    }
-
-    /// Like [`Report::page`], and also shows the summary and the lost frames and writes of `account`.
-    #[doc(hidden)]
-    pub fn page_with(&self, account: Option<&Account>) -> String {
+    pub fn page(&self, account: Option<&Account>) -> String {
         timeline::page(self, account)
     }
 

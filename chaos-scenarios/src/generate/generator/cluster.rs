@@ -11,7 +11,7 @@ use broker_core::time::{Duration, Instant};
 use faults::ClusterFamilies;
 pub(crate) use faults::{blackout, outage, shuffled, split};
 use sim::scenario::{
-    Architecture, ClientSpec, Fault, FaultKind, NodeSpec, PeerRoads, Phases, Roams, Scenario, Span, When,
+    Architecture, ClientSpec, Fault, FaultKind, LinkConfig, NodeSpec, Phases, Roams, Scenario, Span, When,
 };
 
 /// How long the nodes of a cluster have to find each other and to elect leaders, in milliseconds.
@@ -144,7 +144,7 @@ pub(crate) fn found(scenario: &mut Scenario, rng: &mut Rng) {
     });
     scenario.topology.nodes = nodes.collect();
     let (min, max) = *rng.pick(&[(50, 500), (50, 500), (500, 3_000), (1_000, 20_000)]);
-    scenario.topology.peers = PeerRoads { latency_us: Span { min, max }, ..PeerRoads::default() };
+    scenario.topology.peers = LinkConfig { latency_us: Span { min, max }, ..LinkConfig::default() };
 }
 
 /// Assigns the cluster's nodes to every client, and a random node to every fault.

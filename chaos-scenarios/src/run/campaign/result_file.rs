@@ -151,12 +151,11 @@ fn checksum_of(value: &mut Value) -> String {
 /// Checks that the counters agree with each other. This finds damage in files without a checksum.
 pub(super) fn check_counters(summary: &Summary) -> Result<(), String> {
     let Summary { seeds, regressions, violations, liveness_failures, crashes, .. } = *summary;
-    let coverage = &summary.coverage;
     let mut counters = [seeds, regressions, summary.simulated_ms, summary.messages, summary.connections]
         .into_iter()
         .chain(summary.stories.values().flat_map(|&(runs, failed)| [runs, failed]))
         .chain([&summary.faults, &summary.broken, &summary.situations].into_iter().flatten().map(|(_, n)| *n))
-        .chain(coverage.faults.values().chain([&coverage.packets]).flatten().map(|(_, n)| *n));
+        .chain(summary.coverage.counts());
     let listed = |ending| summary.failures.iter().filter(|trial| trial.ending() == ending).count() as u64;
     let cause = if counters.any(|counter| counter > COUNTER_MAX) {
         "a counter is implausibly large"

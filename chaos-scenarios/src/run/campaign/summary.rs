@@ -2,15 +2,12 @@
 
 use crate::check::pairs;
 use crate::check::trial::{Ending, Trial};
-use crate::input_file;
 use broker_core::internal::base::collect::CollectBTree as _;
 use chaos_checkers::coverage::Coverage;
 use chaos_checkers::latency::Distribution;
 use chaos_checkers::situations;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io;
-use std::path::Path;
 
 /// The statistics of many runs, and the failed runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -86,16 +83,6 @@ impl Summary {
         self.failures.push(trial);
     }
 
-    /// Loads a summary from a file that `chaos run --json` wrote.
-    ///
-    /// # Errors
-    /// If the file cannot be read or holds no summary.
-    pub fn load(path: &Path) -> io::Result<Self> {
-        // `Summary` borrows its names as `&'static str`, so the text is leaked. That costs a few kilobytes.
-        let text: &'static str = input_file::read(path)?.leak();
-        serde_json::from_str(text).map_err(io::Error::other)
-    }
-
     /// The most severe outcome of all runs. A latency percentile above its bound is a liveness failure.
     pub fn ending(&self) -> Ending {
         let latency = self.latency_violation().map(|_| Ending::Liveness);
@@ -106,11 +93,6 @@ impl Summary {
     #[doc(hidden)]
     pub fn latency_violation(&self) -> Option<String> {
         Distribution::all(&self.coverage).iter().find_map(Distribution::violation)
-    }
-
-    /// The coverage points that no run reached.
-    pub fn never(&self) -> Vec<&'static str> {
-        self.situations.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect()
     }
 
     /// The coverage points that too few runs reached, each with its minimum. The minimums are meant for a
@@ -244,15 +226,12 @@ mod tests {
     #[test]
     fn parts_in_files_come_to_the_whole() {
         let tasks = campaign::unknown(campaign::tasks(0, 12, families::find("lost-pubrel")));
-        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let mut together = Summary::default();
         for part in 0..3 {
             let tasks: Vec<Task> = tasks.iter().copied().skip(part).step_by(3).collect();
-            let path = folder.path().join(format!("{part}.json"));
             let text =
                 serde_json::to_string(&campaign::run(&tasks, 1, |_| {})).expect("the file is writable");
-            std::fs::write(&path, text).expect("there is room for a file");
-            together.join(Summary::load(&path).expect("the file exists"));
+            together.join(serde_json::from_str(text.leak()).expect("the text is a summary"));
         }
         let text = |summary: &Summary| serde_json::to_string(summary).expect("the file is writable");
         assert_eq!(text(&together), text(&campaign::run(&tasks, 1, |_| {})));

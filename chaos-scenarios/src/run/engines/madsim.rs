@@ -13,7 +13,7 @@ use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::time::TimeHandle;
 use quorate_node::transport::madsim::MadsimNet;
 use sim::Outcome;
-use sim::conductor::PeerWeather;
+use sim::conductor::LinkFaults;
 use sim::history::ClientNo;
 use sim::scenario::Scenario;
 use std::cell::RefCell;
@@ -169,7 +169,7 @@ impl Hosts for Network {
         }
     }
 
-    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather) {
+    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: LinkFaults) {
         // A clogged link delivers everything later. A blocked link loses its connections, as behind a firewall.
         if faults.blocked {
             self.socket_faults.sever(node_ip(from), node_ip(to));

@@ -5,7 +5,7 @@ use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
 use sim::Outcome;
-use sim::conductor::{Conductor, Cue, Ground, PeerWeather, Weather};
+use sim::conductor::{Conductor, Cue, LinkFaults, NodeFaults, Weather};
 use sim::history::{ClientNo, Closer, NodeDown, What};
 use sim::scenario::{FaultKind, Scenario};
 use std::cell::RefCell;
@@ -187,7 +187,7 @@ impl RunContext {
     }
 
     /// The current state of the network from one node to another.
-    pub(super) fn peer_weather(&self, from: NodeId, to: NodeId) -> PeerWeather {
+    pub(super) fn peer_weather(&self, from: NodeId, to: NodeId) -> LinkFaults {
         let state = self.state.borrow();
         let faults = state.conductor.peer_weather(from, to);
         state.emulation.as_ref().map_or(faults, |emulation| emulation.link(from, to, faults))
@@ -200,7 +200,7 @@ impl RunContext {
     }
 
     /// The faults that currently affect a node.
-    pub(super) fn ground(&self, node: NodeId) -> Ground {
+    pub(super) fn ground(&self, node: NodeId) -> NodeFaults {
         self.state.borrow().conductor.ground(node)
     }
 

@@ -1,6 +1,7 @@
 //! An in-process node: the production runtime on a simulated host and disk.
 
 use super::run_context::SharedRunContext;
+use broker_core::broker::{self, OpenOptions};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::internal::architecture::ownership::FoundingKey;
@@ -21,7 +22,7 @@ use quorate_node::util::clock::Clock;
 use sans_io_sim::disk::CrashModel;
 use sans_io_sim::rng::RngStream;
 use sans_io_sim::world::SimHost;
-use sim::conductor::Ground;
+use sim::conductor::NodeFaults;
 use sim::disk::SimDisk;
 use sim::history::What;
 use sim::scenario::{NodeSpec, Scenario};
@@ -151,14 +152,9 @@ impl SimNode {
         let records = recovered.records.len() as u64;
         let clock = Clock::start();
         let seed = self.host.borrow_mut().rng.next_u64();
-        let mut broker = broker_core::broker::open_with_key(
-            broker_core::FeatureLevel::NEWEST,
-            self.key,
-            self.setup(run_context, seed),
-            recovered,
-            clock.now(),
-        )
-        .map_err(|error| NodeExit::Refused(error.to_string()))?;
+        let options = OpenOptions { founding_key: self.key, ..OpenOptions::default() };
+        let mut broker = broker::open_with(options, self.setup(run_context, seed), recovered, clock.now())
+            .map_err(|error| NodeExit::Refused(error.to_string()))?;
         let mut wal = found.repair().map_err(NodeExit::from)?;
         if let Some(port) = broker.segment_port() {
             port.connect(self.backlog, wal.recover_message_segments()?);
@@ -242,7 +238,7 @@ impl SimNode {
         }
     }
 
-    fn sync_latency(&self, ground: Ground) -> Duration {
+    fn sync_latency(&self, ground: NodeFaults) -> Duration {
         let span = self.spec.sync_us;
         let drawn_us = self.host.borrow_mut().rng.stream().between(span.min, span.max.max(span.min));
         Duration::from_micros(drawn_us) + ground.slow_sync

@@ -6,7 +6,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::fault::{Effects, Restart};
-use sim::conductor::{Cue, PeerWeather};
+use sim::conductor::{Cue, LinkFaults};
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, Scenario};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,13 +21,13 @@ pub(super) trait Hosts {
     /// Pauses the process of a node, or resumes it.
     fn pause(&mut self, node: NodeId, on: bool);
     /// Sets the state of the network from one node to another.
-    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather);
+    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: LinkFaults);
 }
 
 /// Keeps the nodes of a scenario running, except where its faults bring them down.
 pub(super) struct Supervisor {
     sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
-    links: BTreeMap<(NodeId, NodeId), PeerWeather>,
+    links: BTreeMap<(NodeId, NodeId), LinkFaults>,
     up: BTreeSet<NodeId>,
     /// Nodes that refused to start because of the data on their disks.
     refused: BTreeSet<NodeId>,
@@ -47,7 +47,7 @@ impl Supervisor {
         let sim_nodes: BTreeMap<_, _> =
             specs.map(|spec| (spec.node, SimNode::new(scenario, spec))).collect_btree();
         let pairs = sim_nodes.keys().flat_map(|from| sim_nodes.keys().map(|to| (*from, *to)));
-        let links = pairs.filter(|(from, to)| from != to).map(|pair| (pair, PeerWeather::default()));
+        let links = pairs.filter(|(from, to)| from != to).map(|pair| (pair, LinkFaults::default()));
         Supervisor {
             links: links.collect(),
             sim_nodes,

@@ -18,7 +18,7 @@ use broker_core::time::{Duration, Instant};
 use net::TurmoilNet;
 use quorate_node::transport::Net;
 use sim::Outcome;
-use sim::conductor::PeerWeather;
+use sim::conductor::LinkFaults;
 use sim::history::ClientNo;
 use sim::scenario::Scenario;
 use std::cell::Cell;
@@ -48,7 +48,7 @@ struct Network<'sim> {
     /// Nodes that are powered off.
     powered_off: BTreeSet<NodeId>,
     /// The state of the network from one node to another, where it was ever set.
-    links: BTreeMap<(NodeId, NodeId), PeerWeather>,
+    links: BTreeMap<(NodeId, NodeId), LinkFaults>,
     nodes: Vec<NodeId>,
     clients: Vec<ClientNo>,
 }
@@ -116,7 +116,7 @@ impl Hosts for Network<'_> {
         unreachable!("turmoil cannot pause hosts, and `Engine::adapted` removes pause faults")
     }
 
-    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather) {
+    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: LinkFaults) {
         self.links.insert((from, to), faults);
         self.apply_link(from, to);
     }

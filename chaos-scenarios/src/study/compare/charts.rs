@@ -1,7 +1,7 @@
 //! The questions that a comparison answers, and the settings that answer each.
 
 use super::{BASELINE, Choice, Row, Setting};
-use crate::study::experiment::{Chart, Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
+use crate::study::experiment::{Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
 use quorate_common::noun::counted;
 
 /// The columns of a table.
@@ -181,18 +181,4 @@ pub fn tables(rows: &[Estimated<Row>]) -> Vec<Table> {
         Some(if found.runs == 0 { estimates(&[found.row.figures.sample()]) } else { found.estimates.clone() })
     };
     QUESTIONS.iter().filter_map(|(cases, question)| Table::new(*question, &cases(), find)).collect()
-}
-
-/// All questions that `rows` can answer.
-pub fn charts(rows: &[Row]) -> Vec<Chart> {
-    let rows: Vec<_> = rows.iter().map(|row| Estimated::new(row.clone(), &[])).collect();
-    let with_all_architectures = |mut chart: Chart| {
-        for variant in Variant::all().filter(|variant| *variant != Variant::BRIDGED) {
-            if chart.figures.iter().all(|(name, _)| *name != variant.name()) {
-                chart.figures.insert(variant.0, (variant.name(), vec![None; chart.cases.len()]));
-            }
-        }
-        chart
-    };
-    tables(&rows).into_iter().map(Table::into_chart).map(with_all_architectures).collect()
 }

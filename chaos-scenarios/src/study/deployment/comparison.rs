@@ -2,7 +2,7 @@
 //! deployment.
 
 use super::verdict::{Candidate, Effort, verdict};
-use super::{Case, Row, SiteModel, simulate};
+use super::{Case, Deployment, Row, simulate};
 use crate::study::experiment::{Costs, Estimated, FaultClass, Variant, calibrated_costs, json_lines};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ const SMALL_RUN_BYTES: f64 = 150e6;
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     /// The deployments.
-    pub deployments: Vec<SiteModel>,
+    pub deployments: Vec<Deployment>,
     /// The architecture variants to compare. If empty, all that apply.
     pub variants: Vec<Variant>,
     /// The seed of the first run.
@@ -59,7 +59,7 @@ impl Request {
     pub fn run(&self, progress: &mut dyn FnMut(u64, u64)) -> Result<Comparison, String> {
         let costs_us = self.costs_us.unwrap_or_else(calibrated_costs);
         let (mut cases, mut first_rows) = (Vec::new(), Vec::new());
-        for model @ SiteModel { deployment, .. } in &self.deployments {
+        for deployment in &self.deployments {
             if self.variants.contains(&Variant::BRIDGED) && !deployment.can_be_bridged() {
                 return Err(format!(
                     "{}: `bridged` needs 2 to 33 sites; change nodes",
@@ -76,7 +76,7 @@ impl Request {
                     .iter()
                     .copied()
                     .chain(defaults)
-                    .map(|variant| Case::of_model(model, variant, costs_us)),
+                    .map(|variant| Case::new(deployment, variant, costs_us)),
             );
         }
         let is_small = |case: &Case<'_>| case.run_bytes(SMALL_RUN_BYTES).is_ok();
@@ -98,8 +98,8 @@ impl Request {
         };
         let mut entries: Vec<Entry> = rows.into_iter().zip(&cases).map(entry).collect();
         let effort = Effort { first_seed: self.first_seed, seeds, jobs: self.jobs };
-        for (row, model) in first_rows.into_iter().zip(&self.deployments) {
-            let (text, candidates) = verdict(model, costs_us, effort);
+        for (row, deployment) in first_rows.into_iter().zip(&self.deployments) {
+            let (text, candidates) = verdict(deployment, costs_us, effort);
             (entries[row].verdict, entries[row].candidates) = (Some(text), candidates);
             done();
         }
@@ -108,11 +108,6 @@ impl Request {
 }
 
 impl Comparison {
-    /// The figures of the first seed.
-    pub fn rows(&self) -> Vec<Row> {
-        self.0.iter().map(|entry| entry.estimated.row.clone()).collect()
-    }
-
     /// The heading and the text of each verdict.
     pub fn verdicts(&self) -> Vec<(String, String)> {
         let verdict = |entry: &Entry| {

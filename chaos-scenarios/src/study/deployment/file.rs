@@ -20,147 +20,71 @@ const SECONDS_MAX: u64 = 3_600;
 const MESSAGES_MAX: f64 = 2_000_000.0;
 
 /// A deployment: its nodes and its groups of clients.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(from = "File")]
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Deployment {
     /// The name. Defaults to the file's name.
+    #[serde(default)]
     pub name: String,
     /// A one-sentence description.
     pub about: String,
     /// How many nodes there are. The centralized architecture uses only one of them.
     pub nodes: u32,
     /// How long a message takes from the site of one node to that of another, in milliseconds.
+    #[serde(default)]
     pub apart_ms: u64,
     /// How long clients work, in simulated seconds.
     pub seconds: u64,
     /// The fault that is injected in the middle of the run, for a fifth of its duration.
+    #[serde(default, rename = "fault", alias = "trouble")]
     pub trouble: Option<FaultClass>,
     /// The client groups.
     pub clients: Vec<Clients>,
-}
-
-/// A deployment with its targets. [`Deployment`] is released, and cannot get another field.
-#[derive(Clone, Debug)]
-pub struct SiteModel {
-    pub(crate) deployment: Deployment,
-    pub(crate) targets: Targets,
-    /// The client library of each group.
-    pub(crate) profiles: Vec<ClientProfile>,
-}
-
-/// The top-level keys of the file.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct File {
-    #[serde(default)]
-    name: String,
-    about: String,
-    nodes: u32,
-    #[serde(default)]
-    apart_ms: u64,
-    seconds: u64,
-    #[serde(default, rename = "fault", alias = "trouble")]
-    trouble: Option<FaultClass>,
-    clients: Vec<Group>,
+    /// The client library of the groups that name none.
     #[serde(default)]
     profile: ClientProfile,
     #[serde(default)]
-    targets: Targets,
-}
-
-impl From<File> for Deployment {
-    fn from(File { name, about, nodes, apart_ms, seconds, trouble, clients, .. }: File) -> Self {
-        let clients = clients.into_iter().map(Clients::from).collect();
-        Deployment { name, about, nodes, apart_ms, seconds, trouble, clients }
-    }
+    pub(crate) targets: Targets,
 }
 
 /// A group of clients with the same behaviour.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(from = "Group")]
+#[serde(deny_unknown_fields)]
 pub struct Clients {
     /// The group's name, in one word.
     pub name: String,
     /// How many there are.
     pub count: u64,
     /// The topic that each client publishes to.
+    #[serde(default)]
     pub publish: Option<String>,
     /// The pause between two messages of a client, on average, in seconds.
+    #[serde(default)]
     pub every_s: f64,
     /// The payload size, in bytes.
+    #[serde(default = "default_bytes")]
     pub bytes: u32,
     /// Whether messages are retained.
+    #[serde(default)]
     pub retain: bool,
     /// The filters that each client subscribes to.
+    #[serde(default)]
     pub subscribe: Vec<String>,
     /// The quality of service of all publishes and subscriptions.
+    #[serde(default = "default_qos")]
     pub qos: u8,
     /// Whether their sessions outlive a connection.
+    #[serde(default)]
     pub session: Session,
     /// The keep alive, in seconds.
+    #[serde(default = "default_keep_alive_s")]
     pub keep_alive_s: u16,
     /// The percentage of connected clients over time, interpolated linearly between these points. If empty,
     /// all clients are connected.
+    #[serde(default)]
     pub connected: Vec<(f64, f64)>,
-}
-
-/// The keys of a `[[clients]]` table.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Group {
-    name: String,
-    count: u64,
-    #[serde(default)]
-    publish: Option<String>,
-    #[serde(default)]
-    every_s: f64,
-    #[serde(default = "default_bytes")]
-    bytes: u32,
-    #[serde(default)]
-    retain: bool,
-    #[serde(default)]
-    subscribe: Vec<String>,
-    #[serde(default = "default_qos")]
-    qos: u8,
-    #[serde(default)]
-    session: Session,
-    #[serde(default = "default_keep_alive_s")]
-    keep_alive_s: u16,
-    #[serde(default)]
-    connected: Vec<(f64, f64)>,
+    /// The client library, if it differs from that of the deployment.
     profile: Option<ClientProfile>,
-}
-
-impl From<Group> for Clients {
-    fn from(group: Group) -> Self {
-        let Group {
-            name,
-            count,
-            publish,
-            every_s,
-            bytes,
-            retain,
-            subscribe,
-            qos,
-            session,
-            keep_alive_s,
-            connected,
-            ..
-        } = group;
-        Clients {
-            name,
-            count,
-            publish,
-            every_s,
-            bytes,
-            retain,
-            subscribe,
-            qos,
-            session,
-            keep_alive_s,
-            connected,
-        }
-    }
 }
 
 /// Whether a session outlives a connection.
@@ -200,7 +124,7 @@ impl Clients {
     }
 }
 
-impl SiteModel {
+impl Deployment {
     /// Reads a deployment file.
     ///
     /// # Errors
@@ -208,14 +132,18 @@ impl SiteModel {
     pub fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let text = input_file::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
-        let mut model = SiteModel::parse(&text).map_err(|error| format!("{shown}: {error}"))?;
-        if model.deployment.name.is_empty() {
-            model.deployment.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let mut deployment = Deployment::parse(&text).map_err(|error| format!("{shown}: {error}"))?;
+        if deployment.name.is_empty() {
+            deployment.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         }
-        Ok(model)
+        Ok(deployment)
     }
 
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    /// Parses the text of a deployment file.
+    ///
+    /// # Errors
+    /// If the text is invalid.
+    pub fn parse(text: &str) -> Result<Self, String> {
         // Skip a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let explain = |error: toml::de::Error| {
@@ -227,47 +155,25 @@ impl SiteModel {
                 None => error.to_string(),
             }
         };
-        SiteModel::checked(toml::from_str(text).map_err(explain)?)
+        Deployment::checked(toml::from_str(text).map_err(explain)?)
     }
 
     pub(crate) fn from_table(table: toml::Table) -> Result<Self, String> {
-        SiteModel::checked(
-            File::deserialize(table).map_err(|error| error.to_string().trim_end().replace('\n', " "))?,
+        Deployment::checked(
+            Deployment::deserialize(table)
+                .map_err(|error| error.to_string().trim_end().replace('\n', " "))?,
         )
     }
 
-    fn checked(file: File) -> Result<Self, String> {
-        let profiles = file.clients.iter().map(|group| group.profile.unwrap_or(file.profile)).collect();
-        let (targets, deployment) = (file.targets.clone(), Deployment::from(file));
-        deployment.check()?;
-        targets.check(deployment.nodes).map_err(|why| format!("in [targets], {why}"))?;
-        Ok(SiteModel { deployment, targets, profiles })
+    fn checked(self) -> Result<Self, String> {
+        self.check()?;
+        self.targets.check(self.nodes).map_err(|why| format!("in [targets], {why}"))?;
+        Ok(self)
     }
 
-    /// See [`Deployment::with_clients`].
-    ///
-    /// # Errors
-    /// If the result exceeds the limits.
-    pub fn with_clients(&self, clients: u64) -> Result<Self, String> {
-        Ok(SiteModel { deployment: self.deployment.with_clients(clients)?, ..self.clone() })
-    }
-}
-
-impl Deployment {
-    /// Reads a deployment file.
-    ///
-    /// # Errors
-    /// If the file is unreadable or invalid.
-    pub fn read(path: &Path) -> Result<Self, String> {
-        Ok(SiteModel::read(path)?.deployment)
-    }
-
-    /// Parses the text of a deployment file.
-    ///
-    /// # Errors
-    /// If the text is invalid.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        Ok(SiteModel::parse(text)?.deployment)
+    /// The client library of `group`.
+    pub(super) fn profile_of(&self, group: &Clients) -> ClientProfile {
+        group.profile.unwrap_or(self.profile)
     }
 
     /// How many clients there are.

@@ -6,7 +6,6 @@ use crate::study::experiment::{ClientProfile, Experiment, FaultClass, Layout, RE
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Disconnect, Subscription, Version};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Span, Workload};
-use std::collections::BTreeMap;
 
 /// The period over which the initial clients connect, in milliseconds.
 pub(crate) const ARRIVAL_MS: u64 = 2_000;
@@ -21,10 +20,8 @@ const IDLE_MS: u64 = 3_600_000;
 /// it thus lacks (1 - variance) / 2 messages, with a variance of 1/12.
 const MISSING_MESSAGES: f64 = 11.0 / 24.0;
 
-/// A group without an entry in `profiles` has the default one.
 pub(super) fn build(
     deployment: &Deployment,
-    profiles: &[ClientProfile],
     layout: &Layout,
     seed: u64,
     Arrangement { map, target, groups, warm_up_ms }: Arrangement,
@@ -35,12 +32,9 @@ pub(super) fn build(
     let mut experiment = Experiment::new(layout, seed, at(100), keep_alives.min().unwrap_or(30));
     experiment.warm_up_until(at(0));
     experiment.set_map(map);
-    let names = deployment.clients.iter().map(|kind| &kind.name);
-    let profiles: BTreeMap<_, _> = names.zip(profiles.iter().copied()).collect();
-    let profile = |kind: &Clients| profiles.get(&kind.name).copied().unwrap_or_default();
     for (kind, clients) in deployment.clients.iter().zip(&groups) {
         for (number, itinerary) in clients.iter().enumerate() {
-            add(&mut experiment, kind, profile(kind), number, itinerary);
+            add(&mut experiment, kind, deployment.profile_of(kind), number, itinerary);
         }
     }
     if let Some(fault) = deployment.trouble {
@@ -49,7 +43,7 @@ pub(super) fn build(
         if matches!(fault, FaultClass::NodeLost | FaultClass::TwoNodesLost) && has_survivor {
             let detection_ms = |kind: &Clients| match kind.keep_alive_s {
                 0 => DETECTION_MAX_MS,
-                seconds => DETECTION_MAX_MS.min(profile(kind).detection_ms(seconds)),
+                seconds => DETECTION_MAX_MS.min(deployment.profile_of(kind).detection_ms(seconds)),
             };
             let detected_ms = at(40) + deployment.clients.iter().map(detection_ms).max().unwrap_or(0);
             await_failover(&mut experiment, detected_ms + FAILOVER_MS);

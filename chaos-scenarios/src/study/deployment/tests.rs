@@ -1,6 +1,4 @@
-use super::{
-    Case, Comparison, Deployment, Request, Row, SiteModel, architectures, charts, compare, plot, simulate,
-};
+use super::{Case, Comparison, Deployment, Request, Row, architectures, charts, compare, plot, simulate};
 use crate::study::experiment::{Metric, Variant, calibrated_costs};
 use std::collections::BTreeMap;
 
@@ -225,7 +223,7 @@ fn a_deployment_that_exceeds_the_memory_is_refused_with_its_cause() {
 
 #[test]
 fn result_files_are_compatible_with_the_released_rows() {
-    let deployments = vec![SiteModel::parse(&with("targets.failures = []")).expect("the file is valid")];
+    let deployments = vec![Deployment::parse(&with("targets.failures = []")).expect("the file is valid")];
     let request = Request { deployments, variants: vec![Variant(0)], jobs: 1, ..Request::default() };
     let json = request.run(&mut |_, _| {}).and_then(|comparison| comparison.to_json()).expect("the runs end");
     let rows: Vec<Row> = serde_json::from_str(&json).expect("released programs read the file");

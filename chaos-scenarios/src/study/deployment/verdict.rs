@@ -7,7 +7,7 @@ mod trial;
 
 pub(super) use trial::Effort;
 
-use super::file::SiteModel;
+use super::file::Deployment;
 use crate::study::experiment::{Costs, Estimates, Metric, estimates};
 use design::{Design, Tuning};
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub(super) struct Candidate {
 }
 
 /// The text of the verdict, and the candidates in the order of the search.
-pub(super) fn verdict(model: &SiteModel, costs_us: Costs, effort: Effort) -> (String, Vec<Candidate>) {
+pub(super) fn verdict(model: &Deployment, costs_us: Costs, effort: Effort) -> (String, Vec<Candidate>) {
     let mut trials = Vec::new();
     let text = Evaluator::new(model, effort).and_then(|evaluator| {
         search(&evaluator, costs_us, &mut trials)?;

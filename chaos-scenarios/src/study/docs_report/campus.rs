@@ -3,7 +3,7 @@
 //! The devices stand for a fleet that logged in long ago, so only their reconnects pay for handshakes and
 //! logins.
 
-use crate::study::deployment::{Case, SiteModel, jobs_that_fit};
+use crate::study::deployment::{Case, Deployment, jobs_that_fit};
 use crate::study::experiment::{
     Estimated, Experiment, Metric, Observation, Percentiles, Sample, Tally, Variant, percent, run_seeds,
     significant,
@@ -20,7 +20,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 const LATE: Duration = Duration::from_secs(1);
 
 pub(super) fn measure(
-    campus: &SiteModel,
+    campus: &Deployment,
     (costs_us, security): (Operations, Security),
     seeds: u64,
     jobs: usize,
@@ -28,18 +28,18 @@ pub(super) fn measure(
 ) -> Result<Vec<Estimated<Value>>, String> {
     let sized = CANDIDATES.map(|(_, nodes)| {
         let mut model = campus.clone();
-        model.deployment.nodes = nodes;
+        model.nodes = nodes;
         model
     });
-    let case = |(model, (name, _))| Ok(Case::of_model(model, Variant::named(name)?, costs_us.into()));
+    let case = |(model, (name, _))| Ok(Case::new(model, Variant::named(name)?, costs_us.into()));
     let cases: Vec<_> = sized.iter().zip(CANDIDATES).map(case).collect::<Result<_, String>>()?;
     let run = |case: &Case<'_>, seed| simulate(case.experiment(seed), security);
     let samples = run_seeds(&cases, 0..seeds, jobs_that_fit(&cases, jobs)?, run, done)?;
-    let cold_start_us = campus.deployment.size() as f64 * (security.handshake_us + security.first_login_us);
+    let cold_start_us = campus.size() as f64 * (security.handshake_us + security.first_login_us);
     let rows = CANDIDATES.into_iter().zip(samples).map(|((architecture, nodes), samples)| {
         let fields = json!({
             "deployment": format!("campus-{nodes}"),
-            "clients": campus.deployment.size(),
+            "clients": campus.size(),
             "architecture": architecture,
             "cold_start_cpu_minutes": significant(cold_start_us / 60e6, 3),
         });

@@ -19,7 +19,7 @@ mod validation;
 pub use pages::render;
 
 use crate::study::compare;
-use crate::study::deployment::{Request, SiteModel};
+use crate::study::deployment::{Deployment, Request};
 use crate::study::experiment::{Costs, json_lines, read_costs};
 use data::{EXPERIMENTS, REPORT, read_json, write};
 use sim::measure::{Operations, Security};
@@ -183,7 +183,7 @@ impl Study<'_> {
     fn deployments(&mut self) -> Result<(), String> {
         let scaled = |name| {
             let model = self.deployment(name)?;
-            model.with_clients(model.deployment.size().min(EXAMPLE_CLIENTS_MAX))
+            model.with_clients(model.size().min(EXAMPLE_CLIENTS_MAX))
         };
         let request = Request {
             deployments: EXAMPLES.into_iter().map(scaled).collect::<Result<_, _>>()?,
@@ -226,8 +226,8 @@ impl Study<'_> {
         Ok((self.costs_us()?, security::costs(&self.real_nodes()?.security)?))
     }
 
-    fn deployment(&self, name: &str) -> Result<SiteModel, String> {
-        SiteModel::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))
+    fn deployment(&self, name: &str) -> Result<Deployment, String> {
+        Deployment::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))
     }
 
     fn store(&self, name: &str, json: &str) -> Result<(), String> {

@@ -73,15 +73,4 @@ impl Table {
             figures: rows.into_iter().map(|(name, cells)| (name, means(cells))).collect(),
         }
     }
-
-    pub(crate) fn from_charts(charts: &[Chart]) -> Vec<Self> {
-        let cells = |means: &[Option<f64>]| {
-            means.iter().map(|mean| mean.map(|mean| Estimate { mean, margin: None })).collect()
-        };
-        let table = |Chart { question, about, unit, cases, figures }: &Chart| {
-            let rows = figures.iter().map(|(name, means)| (*name, cells(means))).collect();
-            Table { question, about, unit, ceiling: f64::INFINITY, cases: cases.clone(), rows }
-        };
-        charts.iter().map(table).collect()
-    }
 }

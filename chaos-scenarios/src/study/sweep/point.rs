@@ -7,7 +7,7 @@ use super::{keys, scenario};
 use crate::generate::scenario_file::ScenarioFile;
 use crate::generate::seeded_bugs::SeededBug;
 use crate::study::deployment::geography::{self, Geography};
-use crate::study::deployment::{self, Case, SiteModel};
+use crate::study::deployment::{self, Case, Deployment};
 use crate::study::experiment::{Costs, Experiment, Metric, Sample, Traffic, Variant};
 use sim::scenario::Architecture;
 use std::ops::Range;
@@ -26,7 +26,7 @@ const LOSS_METRICS: [Metric; 6] = [
 ];
 
 enum Model {
-    Site(Box<SiteModel>, Geography),
+    Site(Box<Deployment>, Geography),
     /// The file, and its [clients without nodes](scenario::unplaced_clients).
     Scenario(Box<ScenarioFile>, Vec<Range<usize>>),
 }
@@ -114,8 +114,8 @@ impl Point {
     pub(crate) fn jobs_that_fit(&self, jobs: usize) -> Result<usize, String> {
         // The parser of scenario files limits their size.
         let Model::Site(site, geography) = &self.model else { return Ok(jobs) };
-        let mut named = SiteModel::clone(site);
-        named.deployment.name.clone_from(&self.name);
+        let mut named = Deployment::clone(site);
+        named.name.clone_from(&self.name);
         deployment::jobs_that_fit(&[self.case(&named, geography)], jobs)
     }
 
@@ -124,15 +124,15 @@ impl Point {
         if let Model::Site(_, geography) = &self.model { geography.link_file.as_deref() } else { None }
     }
 
-    fn case<'a>(&self, site: &'a SiteModel, geography: &'a Geography) -> Case<'a> {
-        let mut case = Case::of_model(site, self.settings.variant, self.costs).with_geography(geography);
+    fn case<'a>(&self, site: &'a Deployment, geography: &'a Geography) -> Case<'a> {
+        let mut case = Case::new(site, self.settings.variant, self.costs).with_geography(geography);
         self.settings.set_shape(&mut case.layout.architecture);
         case
     }
 
     fn delay_ms(&self) -> u64 {
         match &self.model {
-            Model::Site(site, geography) if !geography.is_named() => site.deployment.apart_ms,
+            Model::Site(site, geography) if !geography.is_named() => site.apart_ms,
             _ => self.settings.delay_ms.unwrap_or(0),
         }
     }
@@ -158,9 +158,9 @@ impl Point {
         }
         if let Model::Site(site, geography) = &self.model {
             if geography.is_named() {
-                add("sites", site.deployment.nodes.to_string());
+                add("sites", site.nodes.to_string());
             }
-            for group in &site.deployment.clients {
+            for group in &site.clients {
                 add(&format!("clients.{}.count", group.name), group.count.to_string());
             }
         }
@@ -208,10 +208,10 @@ fn parse_site(path: &Path, file: &Table, settings: &Settings, clients: Option<u6
     let mut file = file.clone();
     file.entry("about").or_insert_with(|| "".into());
     let scale =
-        |site: SiteModel| clients.map_or_else(|| Ok(site.clone()), |clients| site.with_clients(clients));
+        |site: Deployment| clients.map_or_else(|| Ok(site.clone()), |clients| site.with_clients(clients));
     let (site, geography) = Geography::parse(file, path.parent().unwrap_or(path), settings.delay_ms, scale)?;
     if settings.variant == Variant::BRIDGED {
-        if !site.deployment.can_be_bridged() {
+        if !site.can_be_bridged() {
             return Err("`bridged` needs 2 to 33 sites; change nodes".to_owned());
         }
         if let Some(name) = geography.site_without_nodes() {

@@ -2,7 +2,7 @@
 
 use super::archive::CopyStatus;
 use super::{Verbatim, none_if_invalid};
-use broker_core::internal::activity::TraceEntry;
+use broker_core::view::TracedPacket;
 use broker_core::view::health::Health;
 use broker_core::view::{self, ClientView, LATENCY_BOUNDS_US, ListPage};
 use schemars::JsonSchema;
@@ -362,6 +362,6 @@ pub struct TracePage<P> {
 #[derive(Clone, Debug, Serialize)]
 pub struct TimedPacket {
     #[serde(flatten)]
-    pub packet: TraceEntry,
+    pub packet: TracedPacket,
     pub time_ms: u64,
 }

@@ -11,16 +11,9 @@ use std::time::Duration;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections from `listener` and hands them to `node`. Never returns.
-pub async fn accept<L>(listener: L, node: SharedNode<L::Stream>)
-where
-    L: Listener,
-    L::Stream: Stream,
-{
-    accept_with_policy(listener, node, None).await;
-}
-
-/// Like [`accept`]. `login` overrides the policy of the node's authenticator.
-pub(super) async fn accept_with_policy<L>(
+///
+/// `login` overrides the policy of the node's authenticator.
+pub(super) async fn accept_clients<L>(
     mut listener: L,
     node: SharedNode<L::Stream>,
     login: Option<LoginPolicy>,
@@ -40,7 +33,7 @@ pub(super) async fn accept_with_policy<L>(
             Ok((stream, peer)) => {
                 let (stream, user) = L::take_user(stream);
                 listener.on_revocation(&stream, node.borrow().next_client_disconnector());
-                if Node::open_as(&node, stream, peer, user.as_deref()) {
+                if Node::open(&node, stream, peer, user.as_deref()) {
                     let mut node = node.borrow_mut();
                     node.set_port_of_last_client(port);
                     if let Some(login) = login {

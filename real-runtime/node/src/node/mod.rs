@@ -186,13 +186,10 @@ impl<S: Stream> Node<S> {
 
     /// Registers a client connection and spawns its task. If the connection limit is reached or the
     /// node is shutting down, closes the connection and returns false.
-    pub fn open(shared: &SharedNode<S>, stream: S, peer: SocketAddr) -> bool {
-        Self::open_as(shared, stream, peer, None)
-    }
-
-    /// Like [`Node::open`], for a client that the transport has already authenticated as `user`.
-    /// The client needs no password and gets that user's permissions.
-    pub fn open_as(shared: &SharedNode<S>, stream: S, peer: SocketAddr, user: Option<&str>) -> bool {
+    ///
+    /// A client that the transport has already authenticated as `user` needs no password, and gets that
+    /// user's permissions.
+    pub fn open(shared: &SharedNode<S>, stream: S, peer: SocketAddr, user: Option<&str>) -> bool {
         let mut node = shared.borrow_mut();
         if node.open_sockets >= node.connections_max {
             node.limit_reached("connections_max", &peer.to_string());

@@ -2,7 +2,7 @@
 
 pub use crate::os::shutdown::ShutdownSignal;
 
-use crate::node::accept_loop::accept_with_policy;
+use crate::node::accept_loop::accept_clients;
 use crate::node::{Membership, Node, SharedNode, TurnTask};
 use crate::storage::StorageError;
 use crate::transport::{Net, Stream};
@@ -68,7 +68,7 @@ pub(crate) async fn run_with_policies<N: Net + Clone + 'static>(
 ) -> Result<(), RunError> {
     let NodeHandles { node, listeners, peers, shutdown_timeout } = handles;
     let accept = |(index, listener): (usize, _)| {
-        spawn_local(accept_with_policy(listener, node.clone(), logins.get(index).copied()))
+        spawn_local(accept_clients(listener, node.clone(), logins.get(index).copied()))
     };
     let accepting: Vec<_> = listeners.into_iter().enumerate().map(accept).collect();
     if let Some((listener, membership)) = peers {

@@ -81,17 +81,6 @@ impl<S: Stream> Node<S> {
         self.on_settings_changed();
     }
 
-    /// Replaces the passwords, if the node has a password file. Disconnects users that no longer
-    /// exist.
-    pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
-        self.replace_files(None, Some(passwords));
-    }
-
-    /// Replaces the access rules, also for clients that are already connected.
-    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
-        self.replace_files(Some(acl), None);
-    }
-
     /// Replaces the rules and the passwords from the node's files in one step.
     #[doc(hidden)]
     pub fn replace_files(&mut self, acl: Option<Arc<[AclRule]>>, passwords: Option<Arc<Passwords>>) {

@@ -252,7 +252,7 @@ where
             let websocket_limits = websocket_limits.clone();
             Ok(async move {
                 let stream =
-                    WebSocketTransport::upgrade_with(stream, &websocket_limits, security, slot.quota).await?;
+                    WebSocketTransport::upgrade(stream, &websocket_limits, security, slot.quota).await?;
                 Ok::<_, UpgradeError>((SecureStream::Web(Box::new(stream)), peer))
             })
         };

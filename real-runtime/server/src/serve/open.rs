@@ -1,6 +1,5 @@
 //! Opens the data directory and starts the core from the recovered state.
 
-use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::{Diagnostics, TABLE_BYTES_MAX};
 use broker_core::internal::backlog::BacklogOptions;
@@ -116,10 +115,10 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
     }
     let mut key = config.sharding.founding_key();
     key.extension = config.cluster.as_ref().and_then(|cluster| cluster.architecture.extension());
-    let broker = match config.cluster.as_ref().and_then(ClusterOptions::federation) {
-        Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
-        None => broker::open_with_key(FeatureLevel::NEWEST, key, setup, recovered, clock.now()),
-    };
+    let federation = config.cluster.as_ref().and_then(ClusterOptions::federation);
+    let open_options =
+        broker::OpenOptions { founding_key: key, federation, ..broker::OpenOptions::default() };
+    let broker = broker::open_with(open_options, setup, recovered, clock.now());
     let mut broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
     broker.annotate_messages(config.messages.options());
     broker.configure_routing(config.routing.options());

@@ -25,22 +25,6 @@ pub struct AccessFiles {
     pub passwords: Option<PathBuf>,
 }
 
-/// Reloads the password file at `path` on every signal. Equivalent to [`reload_access`] without
-/// access rules.
-pub async fn reload_passwords<S: Stream>(signal: ReloadSignal, path: PathBuf, node: SharedNode<S>) {
-    reload_access(signal, AccessFiles { config: None, passwords: Some(path) }, node).await;
-}
-
-/// Reloads users and access rules on every signal. The new ones also apply to connected clients. If
-/// either file is unusable, the error is logged and neither is applied, so that new users cannot
-/// get permissions from old rules.
-pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFiles, node: SharedNode<S>) {
-    // A signal that arrives during a reload triggers one more reload.
-    while signal.next().await.is_some() {
-        apply_access_files(files.clone(), &node).await;
-    }
-}
-
 /// The result of reloading users and access rules.
 #[derive(Default)]
 pub(super) struct AccessReload {
@@ -49,7 +33,8 @@ pub(super) struct AccessReload {
     pub(super) warning: Option<String>,
 }
 
-/// One reload of [`reload_access`].
+/// Reloads users and access rules. The new ones also apply to connected clients. If either file is unusable,
+/// the error is logged and neither is applied, so that new users cannot get permissions from old rules.
 pub(super) async fn apply_access_files<S: Stream>(files: AccessFiles, node: &SharedNode<S>) -> AccessReload {
     // Read on the blocking pool, because the disk may be slow and the files large.
     let read = spawn_blocking(move || {
@@ -149,17 +134,6 @@ fn replace_access<S: Stream>(
     result
 }
 
-/// Reloads the certificates and revocation lists named in `config` on every signal. If a file is
-/// unusable, the error is logged and nothing changes. Open connections are kept unless the peer's
-/// certificate is now revoked or its CA is no longer trusted.
-pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys: Keys) {
-    let config = Arc::new(config);
-    while signal.next().await.is_some() {
-        // The failure is logged, and there is no caller to report it to.
-        apply_certificates(config.clone(), Listeners::new(&config), &keys, Trigger::Operator).await.ok();
-    }
-}
-
 /// The cause of a reload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trigger {
@@ -169,7 +143,9 @@ pub(super) enum Trigger {
     FileChange,
 }
 
-/// One reload of [`reload_certificates`]. Logs the result.
+/// Reloads the certificates and revocation lists named in `config`, and logs the result. If a file is
+/// unusable, nothing changes. Open connections are kept unless the peer's certificate is now revoked or its
+/// CA is no longer trusted.
 pub(super) async fn apply_certificates(
     config: Arc<Config>,
     listeners: Listeners,
@@ -212,17 +188,8 @@ pub(super) async fn apply_certificates(
     Ok(())
 }
 
-/// Reloads the `[log]` section of the configuration at `path` on every signal. If the file is
-/// unusable, the error is logged and nothing changes. `current` holds the options initially in
-/// effect.
-pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut current: LogOptions) {
-    while signal.next().await.is_some() {
-        // The failure is logged, and there is no caller to report it to.
-        apply_log_options(path.clone(), &mut current).await.ok();
-    }
-}
-
-/// One reload of [`reload_log`]. Logs the result.
+/// Reloads the `[log]` section of the configuration at `path`, and logs the result. If the file is unusable,
+/// nothing changes. `current` holds the options in effect.
 pub(super) async fn apply_log_options(path: PathBuf, current: &mut LogOptions) -> Result<(), Failure> {
     let read = spawn_blocking(move || Source::read(&path)?.parse()).await;
     let read = read

@@ -29,21 +29,23 @@ use tokio::sync::oneshot;
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     let log_filter = (stderr().is_terminal() && !options.verbose).then(LogFilter::default);
-    run_with(&DevArgs::from_options(options), options.replicas.count, log_filter)
+    run(&DevArgs::from_options(options), options.replicas.count, log_filter)
+}
+
+/// Runs the subcommand with its defaults.
+pub(super) fn execute_default() -> Result<(), Failure> {
+    run(&DevArgs::default(), None, None)
 }
 
 /// Runs the nodes until SIGINT or SIGTERM, then shuts them down gracefully. If this process is
 /// killed, the nodes see EOF on stdin and exit too.
 ///
+/// An existing cluster is changed to the count `replicas`, if that is given. Without `log_filter`, all log
+/// lines are shown.
+///
 /// # Errors
 /// If a port is in use, the data belongs to another cluster, or a node fails to start.
-pub fn run(args: &DevArgs) -> Result<(), Failure> {
-    run_with(args, None, None)
-}
-
-/// Like [`run`], with the replica count of `--replicas`, if that is given. An existing cluster is
-/// changed to that count. Without `log_filter`, all log lines are shown.
-fn run_with(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> Result<(), Failure> {
+fn run(args: &DevArgs, replicas: Option<u8>, log_filter: Option<LogFilter>) -> Result<(), Failure> {
     let program = program()?;
     let Prepared { nodes, lock: _lock } = layout::prepare(args, replicas)?;
     let _flush_at_exit = start_queues(|count| {

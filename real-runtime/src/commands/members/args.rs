@@ -9,34 +9,15 @@ use broker_core::membership::{Change, Member, Weight};
 use clap::builder::TypedValueParser;
 use clap::{Args, Subcommand, value_parser};
 use quorate_common::address::Address;
-use std::path::PathBuf;
-
-/// Arguments of `quorate members`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MembersArgs {
-    /// The configuration file of any member.
-    pub config: Option<PathBuf>,
-    /// The membership change to make. `None` lists the members.
-    pub change: Option<Change>,
-    /// Whether to wait until rebalancing has finished.
-    pub wait: bool,
-}
-
-impl MembersArgs {
-    pub(crate) fn from_options(options: &Options) -> Self {
-        let change = options.action.as_ref().and_then(Action::change);
-        MembersArgs { config: options.admin.connection.config.clone(), change, wait: options.wait }
-    }
-}
 
 /// List the members; admit, drain, move, remove or replace one
 #[derive(Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    pub(super) admin: AdminOptions,
+    pub(crate) admin: AdminOptions,
     /// Wait until rebalancing has finished, or until the node is safe to stop
     #[arg(long, global = true)]
-    pub(super) wait: bool,
+    pub(crate) wait: bool,
     /// Also show each node's version, commit and uptime
     #[arg(long)]
     pub(super) wide: bool,
@@ -45,6 +26,11 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    /// The membership change to make. `None` lists the members.
+    pub(crate) fn change(&self) -> Option<Change> {
+        self.action.as_ref()?.change()
+    }
+
     pub(super) fn last_copy(&self) -> LastCopy {
         match self.action {
             Some(Action::Leave { last_copy, .. } | Action::Replace { last_copy, .. }) => last_copy,

@@ -8,7 +8,6 @@ pub(super) mod rejoined;
 mod safe_to_stop;
 mod table;
 
-pub use args::MembersArgs;
 pub(super) use args::Options;
 
 use crate::commands::admin::render::print_result;
@@ -41,10 +40,9 @@ pub(super) fn execute(options: &Options) -> Result<(), Failure> {
     if let Some(Action::SafeToStop(check)) = &options.action {
         return safe_to_stop::execute(&options.admin, check, options.wait);
     }
-    let (args, connection) = (MembersArgs::from_options(options), &options.admin.connection);
-    let outcome = block_on(async {
-        operate(connect(connection, args.change.is_some()).await?, &args, Some(options)).await
-    });
+    let connection = &options.admin.connection;
+    let outcome =
+        block_on(async { operate(connect(connection, options.change().is_some()).await?, options).await });
     let Err(failure) = outcome else { return Ok(()) };
     // Only the cluster port needs the member's certificate, and no usage error is due to it.
     let config = node_selector::config_alone(connection).filter(|_| failure.status() == 1);
@@ -100,15 +98,6 @@ pub(super) fn current_addresses(connection: &ConnectionOptions) -> Result<Vec<(u
     })
 }
 
-/// Lists the members, or makes the membership change in `args`.
-///
-/// # Errors
-/// If the configuration is unusable, no member responds, or the cluster rejects the change.
-pub fn run(args: &MembersArgs) -> Result<(), Failure> {
-    let client = client_from_file(args.config.as_ref().ok_or_else(no_cluster)?)?;
-    block_on(operate(client, args, None))
-}
-
 fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = runtime::current_thread()?;
     let result = LocalSet::new().block_on(&runtime, future);
@@ -117,27 +106,24 @@ fn block_on<T>(future: impl Future<Output = Result<T, Failure>>) -> Result<T, Fa
     result
 }
 
-/// `options` are those of the command line. A program that calls [`run`] has none, and is never asked to confirm.
 async fn operate<N: Net + Clone + 'static>(
     mut client: OperatorClient<N>,
-    args: &MembersArgs,
-    options: Option<&Options>,
+    options: &Options,
 ) -> Result<(), Failure> {
-    let json_options = options.filter(|options| options.admin.format.json);
-    let print_text = |line: &str| if json_options.is_some() { Ok(()) } else { print_line(line) };
-    if args.change.is_some() {
+    let change = options.change();
+    let is_json = options.admin.format.json;
+    let print_text = |line: &str| if is_json { Ok(()) } else { print_line(line) };
+    if change.is_some() {
         client.wait_for_restarts();
     }
     let before = client.directory().await?;
     let mut version = before.version();
-    if let Some(change) = &args.change {
+    if let Some(change) = &change {
         let change = &rejoined::resolve(change.clone(), &before)?;
         check_address_is_free(change, &before, &client.configured(&before))?;
         check_new_address(change, &before, &client.configured(&before))?;
-        options.map(Options::last_copy).unwrap_or_default().check(&client, &before, change).await?;
-        if let Some((confirmation, action)) =
-            options.and_then(Options::confirmation).zip(destruction(change, &before))
-        {
+        options.last_copy().check(&client, &before, change).await?;
+        if let Some((confirmation, action)) = options.confirmation().zip(destruction(change, &before)) {
             confirmation.ask_in_terminal(&action)?;
         }
         if let Change::Leave(old) | Change::Replace { old, .. } | Change::Address { node: old, .. } = change {
@@ -147,15 +133,15 @@ async fn operate<N: Net + Clone + 'static>(
         version = client.decide(change, print_text).await?;
         print_text(&describe_change(change))?;
     }
-    if let Some(options) = json_options {
-        let current = match args.wait {
+    if is_json {
+        let current = match options.wait {
             true => client.settled(version, print_text).await?,
             false => client.directory_since(version).await?,
         };
         let report = HealthReport::collect(&client, &current).await;
         return print_result(options.admin.format, &Listing::new(&current, &report), |_| String::new());
     }
-    if args.wait {
+    if options.wait {
         let after = client.settled(version, print_line).await?;
         let (moved, replicas) = (after.moved_since(&before), after.replicas());
         return print_line(&format!(
@@ -163,11 +149,11 @@ async fn operate<N: Net + Clone + 'static>(
         ));
     }
     let current = client.directory_since(version).await?;
-    if args.change.is_some() {
+    if change.is_some() {
         return print_line(&progress(&current));
     }
     let report = HealthReport::collect(&client, &current).await;
-    let is_wide = options.is_some_and(|options| options.wide);
+    let is_wide = options.wide;
     print_line(&if is_wide { wide_table(&current, &report) } else { table(&current, &report) })?;
     report.tolerance().iter().try_for_each(|line| print_line(line))?;
     let faults = report.faults();

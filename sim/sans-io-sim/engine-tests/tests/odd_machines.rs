@@ -70,7 +70,7 @@ fn failure<const BUG: u8>() -> Box<Failure> {
 #[test]
 fn a_panic_is_reported_with_its_location() {
     let failure = failure::<PANICS>();
-    assert_eq!(failure.promise, "nothing panics");
+    assert_eq!(failure.invariant, "no panics");
     assert!(failure.because.contains("panics: cannot count to"), "{failure}");
     assert!(failure.because.contains("odd_machines.rs"), "{failure}");
 }
@@ -78,30 +78,30 @@ fn a_panic_is_reported_with_its_location() {
 #[test]
 fn nondeterminism_is_reported_with_the_first_difference() {
     let failure = failure::<IS_NONDETERMINISTIC>();
-    assert_eq!(failure.promise, "the same seed gives the same run");
+    assert_eq!(failure.invariant, "the same seed gives the same run");
     assert!(failure.because.contains("The first difference"), "{failure}");
 }
 
 #[test]
 fn a_livelock_ends_the_run() {
-    assert_eq!(failure::<LIVELOCKS>().promise, "the run comes to an end");
+    assert_eq!(failure::<LIVELOCKS>().invariant, "no livelock");
 }
 
 #[test]
 fn a_node_that_does_not_recover_is_reported_with_its_error() {
     let failure = failure::<CANNOT_RECOVER>();
-    assert_eq!(failure.promise, "every node comes back");
+    assert_eq!(failure.invariant, "every node recovers");
     assert!(failure.because.contains("the file is from another program"), "{failure}");
 }
 
 #[test]
 fn a_node_that_does_not_answer_after_the_heal_is_reported() {
-    assert_eq!(failure::<NEVER_ANSWERS>().promise, "every node answers in the end");
+    assert_eq!(failure::<NEVER_ANSWERS>().invariant, "every node answers after the heal");
 }
 
 #[test]
 fn a_node_does_not_send_messages_to_itself() {
-    assert_eq!(failure::<SENDS_TO_ITSELF>().promise, "messages go to other nodes");
+    assert_eq!(failure::<SENDS_TO_ITSELF>().invariant, "messages go to other nodes");
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn two_unreplicated_counters_are_not_linearizable() {
     };
     campaign(1).try_run(0..200).unwrap_or_else(|failure| panic!("{failure}"));
     let failure = campaign(2).try_run(0..200).expect_err("there are two totals");
-    assert_eq!(failure.promise, "it answers as a single node would");
+    assert_eq!(failure.invariant, "linearizability");
     assert!(failure.because.starts_with("no order of the requests explains the answers"), "{failure}");
     assert!(failure.steps.len() <= 12, "two requests are enough: {failure}");
 }

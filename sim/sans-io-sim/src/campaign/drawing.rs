@@ -1,7 +1,7 @@
 //! Converts a simulated run into a [`Timeline`], the data of an HTML sequence diagram.
 
 use super::steps::{Analysis, Source, Step, disk_event};
-use crate::fault::{Fault, FaultId};
+use crate::fault::FaultId;
 use crate::host::Node;
 use crate::machine::{Event, Machine, Operation, Outcome, RequestId};
 use crate::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, StateUpdate, Timeline};
@@ -176,7 +176,7 @@ impl<M: Machine> Drawing<'_, M> {
         for record in &self.outcome.history.records {
             let (ended, started) = match &record.what {
                 Event::FaultBegan { id, fault } => {
-                    (None, Some((OpenSpan::Fault(*id), "fault", fault.nodes(), Fault::label(fault.name()))))
+                    (None, Some((OpenSpan::Fault(*id), "fault", fault.nodes(), fault.name())))
                 }
                 Event::FaultEnded { id } => (Some(OpenSpan::Fault(*id)), None),
                 Event::Down { node, .. } => {
@@ -223,7 +223,7 @@ impl<M: Machine> Drawing<'_, M> {
             let (lane, kind, label) = match &record.what {
                 Event::FaultBegan { id, fault } => {
                     let lane = self.lane(fault.nodes().first().copied().unwrap_or(Node(0)));
-                    faults.insert(*id, (lane, Fault::label(fault.name())));
+                    faults.insert(*id, (lane, fault.name()));
                     (lane, "fault", self.run.describe_record(index))
                 }
                 Event::FaultEnded { id } => {

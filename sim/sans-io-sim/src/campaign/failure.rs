@@ -5,7 +5,7 @@ use super::steps::Analysis;
 use super::steps::format::counted;
 use super::{case, drawing, steps};
 use crate::disk::CrashModel;
-use crate::machine::{BuiltIn, Finding, Machine, Outcome, Plan};
+use crate::machine::{Finding, Machine, Outcome, Plan};
 use crate::time::Instant;
 use crate::timeline::Timeline;
 use crate::trace::TraceEvent;
@@ -29,9 +29,6 @@ pub struct Failure {
     pub seed: Option<u64>,
     /// The name of the violated invariant.
     pub invariant: &'static str,
-    /// The name of the violated invariant. For compatibility, a built-in invariant has the name here that it
-    /// had in release `0726505`.
-    pub promise: &'static str,
     /// The message of the check that failed.
     pub because: String,
     /// The likely causes of the failure, in sentences: lost data, disk errors, crashes, changes of roles,
@@ -112,7 +109,6 @@ impl Failure {
         Failure {
             seed: Some(seed),
             invariant,
-            promise: released_name(invariant),
             because: violation.message.clone(),
             cause,
             steps: steps.iter().map(ToString::to_string).collect(),
@@ -152,19 +148,6 @@ impl Failure {
         }
         text + "inspect:    add SIM_STEP=1 (every step), SIM_AT=1.25s (state at a time) or SIM_WHY=1 (decisive moment)\n"
     }
-}
-
-/// The name that `invariant` had in release `0726505`, which [`Failure::promise`] keeps for compatibility.
-fn released_name(invariant: &'static str) -> &'static str {
-    let renamed = [
-        (BuiltIn::NoPanic.name(), "nothing panics"),
-        (BuiltIn::Termination.name(), "the run comes to an end"),
-        (BuiltIn::AnswersOwnRequests.name(), "nodes answer what they are asked"),
-        (BuiltIn::Recovery.name(), "every node comes back"),
-        (BuiltIn::Availability.name(), "every node answers in the end"),
-        (super::checks::LINEARIZABILITY, "it answers as a single node would"),
-    ];
-    renamed.into_iter().find(|(name, _)| *name == invariant).map_or(invariant, |(_, released)| released)
 }
 
 /// All events in the order of time, after a legend.

@@ -278,8 +278,8 @@ impl<M: Machine> Campaign<M> {
     /// `SIM_WHY=1` [when the failure was decided](Campaign::why).
     ///
     /// # Panics
-    /// After printing the report of a failure. For `#[should_panic]`, the payload is `broken: ` followed by
-    /// [`Failure::promise`].
+    /// After printing the report of a failure. For `#[should_panic]`, the payload is `violated: ` followed by
+    /// [`Failure::invariant`].
     #[expect(clippy::disallowed_methods, reason = "a campaign reads its settings from the environment")]
     pub fn run(&self, seeds: u64) -> Summary {
         let number = |name: &str| {
@@ -311,14 +311,14 @@ impl<M: Machine> Campaign<M> {
         };
         let report = |mut failure: Box<Failure>| {
             complete_replay(&mut failure);
-            (self.report(&failure, inspection), failure.promise)
+            (self.report(&failure, inspection), failure.invariant)
         };
         let result = match std::env::var("SIM_CASE") {
             Ok(file) => self.replay(&file).map_err(report),
             Err(_) if self.keep_going || inspection.keep_going => {
                 self.run_grouped(seeds(), strategy).map_err(|mut failed| {
                     failed.groups.iter_mut().for_each(|group| complete_replay(&mut group.example));
-                    (self.report_groups(&failed, inspection), failed.groups[0].example.promise)
+                    (self.report_groups(&failed, inspection), failed.groups[0].example.invariant)
                 })
             }
             Err(_) => self.run_all(seeds(), strategy).map_err(report),
@@ -328,10 +328,10 @@ impl<M: Machine> Campaign<M> {
                 println!("{summary}");
                 summary
             }
-            Err((report, promise)) => {
+            Err((report, invariant)) => {
                 eprintln!("{report}");
-                // Tests may expect the released payload. Unlike `panic!`, this does not print it.
-                std::panic::resume_unwind(Box::new(format!("broken: {promise}")))
+                // Unlike `panic!`, this does not print the payload after the report.
+                std::panic::resume_unwind(Box::new(format!("violated: {invariant}")))
             }
         }
     }

@@ -3,7 +3,6 @@
 use super::Failure;
 use super::checks::Decision;
 use crate::disk::CrashModel;
-use crate::fault::Fault;
 use crate::machine::Event;
 use crate::machine::Machine;
 use crate::machine::Outcome;
@@ -118,8 +117,7 @@ impl fmt::Display for Summary {
                 self.undecided
             )?;
         }
-        let faults: Vec<String> =
-            faults.iter().map(|(name, count)| format!("{count} {}", Fault::label(name))).collect();
+        let faults: Vec<String> = faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
         write!(f, "faults: {}", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") })?;
         self.crash_models.iter().try_for_each(|model| write!(f, "\n{}", model.summary()))?;
         if !self.markers.is_empty() {

@@ -5,15 +5,7 @@ use crate::host::Node;
 use std::fmt;
 
 impl Fault {
-    /// The printed form of a [`Fault::name`].
-    pub(crate) fn label(name: &str) -> &str {
-        match name {
-            "narrow road between nodes" => "low bandwidth between nodes",
-            other => other,
-        }
-    }
-
-    /// The kind of fault. The names are keys of [`Summary::faults`](crate::Summary::faults), and do not change.
+    /// The kind of fault. The names are keys of [`Summary::faults`](crate::Summary::faults).
     pub const fn name(&self) -> &'static str {
         match self {
             Fault::Kill(_) => "kill",
@@ -30,7 +22,7 @@ impl Fault {
             Fault::WallJump { .. } => "wall clock jump",
             Fault::ClockRate { .. } => "clock rate",
             Fault::Latency { .. } => "latency between nodes",
-            Fault::Bandwidth { .. } => "narrow road between nodes",
+            Fault::Bandwidth { .. } => "low bandwidth between nodes",
             Fault::Reset(..) => "reset between nodes",
             Fault::Block(..) => "block between nodes",
             Fault::Partition(_) => "partition",

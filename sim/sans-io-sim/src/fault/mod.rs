@@ -7,9 +7,6 @@ mod schedule;
 
 pub use crate::host::{CrashPoint, FaultAction, NodeFaults};
 pub use crate::net::{LinkFaults, PathFaults, retransmission_delay};
-/// The former name of [`Restart`].
-#[doc(hidden)]
-pub use Restart as Back;
 pub use active::Active;
 pub use point::{Label, Point, PointKind};
 pub use schedule::{PointTrigger, ScheduledFault, Trigger};

@@ -102,7 +102,7 @@ fn a_correct_store_holds_and_is_decided_with_a_model_of_the_whole_store() {
 fn a_stale_read_is_reported_with_the_write_that_it_missed() {
     for campaign in [by_key(store::<true>(2, 10, 3)), whole(store::<true>(2, 10, 3))] {
         let failure = campaign.try_run(0..20).expect_err("the caches are stale");
-        assert_eq!(failure.promise, "it answers as a single node would");
+        assert_eq!(failure.invariant, "linearizability");
         let (read, write) = failure.because.split_once(", after ").expect("two requests conflict");
         assert!(read.contains("write: None") && write.contains("write: Some"), "{failure}");
     }
@@ -157,6 +157,6 @@ fn undecided_runs_are_counted_and_are_no_violation() {
 fn a_campaign_without_any_decided_run_fails_with_advice() {
     let failure =
         intractable(|rng| 4 * rng.below(1 << 40) + 2).try_run(0..1).expect_err("nothing was checked");
-    assert_eq!((failure.promise, failure.seed), ("the linearizability check decides some run", None));
+    assert_eq!((failure.invariant, failure.seed), ("the linearizability check decides some run", None));
     assert!(failure.because.contains("linearizable_by_key"), "{failure}");
 }

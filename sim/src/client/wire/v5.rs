@@ -1,7 +1,6 @@
 //! Encodes and decodes MQTT 5.0 with mqtt-proto.
 
 use super::{Login, subscription_ids};
-use crate::history::properties::{CONTENT_TYPE, PAYLOAD_IS_UTF8};
 use crate::history::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Unsubscribe,
     Version, Will,
@@ -208,29 +207,25 @@ fn publish_to(publish: &Publish) -> v5::Publish {
 }
 
 fn properties_to(publish: &Publish) -> v5::PublishProperties {
-    let mut out = v5::PublishProperties {
+    let user = publish.user_properties.iter();
+    v5::PublishProperties {
         message_expiry_interval: publish.expiry_s,
         topic_alias: publish.alias,
         response_topic: publish.response_topic.as_ref().map(|topic| topic_to(topic)),
         correlation_data: publish.correlation.clone(),
+        content_type: publish.content_type.as_ref().map(|value| value[..].into()),
+        payload_is_utf8: publish.payload_is_utf8,
+        user_properties: user
+            .map(|(name, value)| v5::UserProperty { name: name[..].into(), value: value[..].into() })
+            .collect(),
         ..v5::PublishProperties::default()
-    };
-    for (name, value) in &publish.user_properties {
-        match &name[..] {
-            CONTENT_TYPE => out.content_type = Some(value[..].into()),
-            PAYLOAD_IS_UTF8 => out.payload_is_utf8 = Some(value == "true"),
-            name => out.user_properties.push(v5::UserProperty { name: name.into(), value: value[..].into() }),
-        }
     }
-    out
 }
 
 fn publish_from(publish: v5::Publish) -> Publish {
     let properties = publish.properties;
     let user = properties.user_properties.iter();
     let user = user.map(|one| (ByteString::from(&one.name[..]), ByteString::from(&one.value[..])));
-    let content_type = properties.content_type.map(|value| (CONTENT_TYPE.into(), value[..].into()));
-    let format = properties.payload_is_utf8.map(|value| (PAYLOAD_IS_UTF8.into(), value.to_string().into()));
     Publish {
         dup: publish.dup,
         qos: qos_from(publish.qos_pid.qos()),
@@ -244,7 +239,9 @@ fn publish_from(publish: v5::Publish) -> Publish {
         subscription_ids: properties.subscription_id.map(v5::VarByteInt::value).into_iter().collect(),
         response_topic: properties.response_topic.map(|topic| ByteString::from(&topic[..])),
         correlation: properties.correlation_data,
-        user_properties: user.chain(content_type).chain(format).collect(),
+        content_type: properties.content_type.map(|value| ByteString::from(&value[..])),
+        payload_is_utf8: properties.payload_is_utf8,
+        user_properties: user.collect(),
     }
 }
 

@@ -5,7 +5,7 @@ use super::table::NAMES;
 
 impl FaultKind {
     /// The names of all fault kinds, in alphabetical order.
-    pub const ALL_NAMES: &[&str] = SORTED.0.split_at(SORTED.1).0;
+    pub const NAMES: &[&str] = SORTED.0.split_at(SORTED.1).0;
 
     /// The value of `kind` in a scenario file.
     #[doc(hidden)]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 #[test]
 fn all_names_are_sorted_and_distinct() {
-    assert_eq!(FaultKind::ALL_NAMES, Vec::from_iter(BTreeSet::from_iter(NAMES.iter().copied())));
+    assert_eq!(FaultKind::NAMES, Vec::from_iter(BTreeSet::from_iter(NAMES.iter().copied())));
 }
 
 #[test]

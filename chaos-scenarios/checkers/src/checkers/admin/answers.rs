@@ -32,7 +32,7 @@ fn late(model: &Model<'_>, availability: &Availability, request: &AdminRequest<'
     let until = request.answer.map(|(_, at, _)| at).or(exit.map(|down| down.at)).unwrap_or(ground.last_at);
     let bound = availability.budget.connack() + availability.queueing(from).max(availability.queueing(until));
     let due_at = deadline(from, bound, availability.outages(request.node, Scope::All, from));
-    let is_judged = is_judged!("commands",
+    let is_judged = is_judged!(model, "commands",
         until > from + bound && until <= due_at => "a shard was unavailable",
         request.answer.is_none() && until <= due_at => "the process ended",
     );
@@ -64,5 +64,5 @@ fn failed(model: &Model<'_>, availability: &Availability, request: &AdminRequest
         }
         _ => false,
     };
-    (is_judged!("failed commands") && !has_cause).then(|| format!("failed without a cause: {error}"))
+    (is_judged!(model, "failed commands") && !has_cause).then(|| format!("failed without a cause: {error}"))
 }

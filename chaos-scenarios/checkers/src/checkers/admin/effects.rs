@@ -1,7 +1,7 @@
 //! Checks that commands close their connections and deliver their messages.
 
 use crate::checkers::Violation;
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::HAS_REASON;
 use crate::model::admin::{AdminRequest, BANNED};
 use crate::model::{Conn, Model, RecordIndex, Window};
@@ -29,7 +29,7 @@ fn harmful_candidate(model: &Model<'_>) -> Option<Violation> {
         let What::Admin(event) = &record.what else { return None };
         let AdminEvent::Movable { conn } = **event else { return None };
         let (sent, _, connect) = model.conns.get(&conn)?.connect?;
-        cases::judged("candidates for balancing");
+        model.cases.judged("candidates for balancing");
         let harm = if connect.session_expiry_s < RECONNECT_TIME_S {
             "end its session"
         } else {
@@ -57,7 +57,7 @@ fn not_closed(
         _ => "kicks",
     };
     let ground = &model.ground;
-    if !is_judged!(kind, may_not_notice(model, conn) => "the client may not have noticed the close") {
+    if !is_judged!(model, kind, may_not_notice(model, conn) => "the client may not have noticed the close") {
         return None;
     }
     let code = conn.dismissed.map(|(_, sent)| sent.reason);
@@ -104,7 +104,7 @@ fn outlives_session(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let deletion = ground.certain_deletion(conn, RecordIndex::MAX).filter(|it| conn.open_at(it.submitted))?;
     let (answered, answered_at) = deletion.acknowledged()?;
     let due_at = ground.caught_up_at(answered_at);
-    let is_judged = is_judged!("connections of deleted sessions",
+    let is_judged = is_judged!(model, "connections of deleted sessions",
         may_not_notice(model, conn) => "the client may not have noticed the close",
         due_at.is_none() && conn.closed.is_none() => "the cluster had faults until the end",
     );
@@ -129,7 +129,7 @@ fn misdelivered(model: &Model<'_>, request: &AdminRequest<'_>) -> Option<Violati
             let granted =
                 plain.filter_map(|sub| model.surely(life.no, sub, request.submitted, answered)).max();
             granted.is_some_and(|granted| {
-                is_judged!("messages of the operator",
+                is_judged!(model, "messages of the operator",
                     granted.min(message.qos) == Qos::AtMostOnce => "the delivery has QoS 0",
                     !life.at_rest => crate::checkers::NOT_AT_REST,
                     !model.may_always_read(life.client_id, &topic) => "the message may be forbidden",

@@ -18,7 +18,7 @@ pub(super) fn first_violation(model: &Model<'_>) -> Option<Violation> {
         let What::Admin(event) = &record.what else { return None };
         let AdminEvent::Listed { node, shards, conns, sessions, retained } = &**event else { return None };
         let is_current = |shard: &ShardId| {
-            is_judged!("listings of shards", !is_latest_leader(model, place, *node, *shard) => NOT_LEADER)
+            is_judged!(model, "listings of shards", !is_latest_leader(model, place, *node, *shard) => NOT_LEADER)
         };
         let shards = shards.iter().copied().filter(is_current).collect();
         let listing = Listing { model, place, node: *node, shards };
@@ -69,7 +69,7 @@ impl Listing<'_, '_> {
             let is_closed =
                 conn.closed.is_some_and(|(place, _, by)| place < self.place && by == Closer::Broker);
             let is_true = is_here && !is_closed && conn.client_id().is_none_or(|own| own == &**client_id);
-            (is_judged!("listed connections") && !is_true)
+            (is_judged!(self.model, "listed connections") && !is_true)
                 .then(|| format!("lists connection {} of '{client_id}', which it does not have", conn.id))
         })
     }
@@ -87,7 +87,7 @@ impl Listing<'_, '_> {
             let is_gone = conns().all(|conn| ground.certain_deletion(conn, self.place).is_some());
             let is_led = self.shards.contains(&placement.session_shard(client_id));
             let is_judged =
-                is_led && is_judged!("sessions", !exists && !is_gone => "the session may not exist");
+                is_led && is_judged!(model, "sessions", !exists && !is_gone => "the session may not exist");
             (is_judged && listed.contains(*client_id) != exists).then(|| match exists {
                 true => format!("does not list the session of '{client_id}'"),
                 false => format!("lists a session of '{client_id}', which was deleted or never created"),
@@ -105,7 +105,7 @@ impl Listing<'_, '_> {
                 && latest.expiry_s.is_none()
                 && earlier.iter().all(|write| write.surely_before(latest));
             let is_judged = self.shards.contains(&placement.topic_shard(&name))
-                && is_judged!("retained topics", !is_known => "the latest retained message is unknown");
+                && is_judged!(self.model, "retained topics", !is_known => "the latest retained message is unknown");
             let found = listed.get(*topic).copied();
             let text = |tag: Option<Tag>| tag.map_or("no message".to_owned(), |tag| tag.to_string());
             (is_judged && found != latest.tag).then(|| {

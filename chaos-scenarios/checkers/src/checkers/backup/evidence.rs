@@ -2,7 +2,7 @@
 //! ended, and then at the restored cluster (the target).
 
 use super::salvage::Guarantee;
-use crate::checkers::{Violation, cases};
+use crate::checkers::Violation;
 use crate::model::{Began, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicName;
 use broker_core::time::{Duration, Instant};
@@ -172,7 +172,10 @@ impl<'m, 'a> Evidence<'m, 'a> {
 
     /// Counts the sessions for the running checker.
     pub(super) fn count_sessions(&self) {
-        self.source.lives.iter().for_each(|life| cases::count("sessions", self.exemption(life), 1));
+        self.source
+            .lives
+            .iter()
+            .for_each(|life| self.source.cases.count("sessions", self.exemption(life), 1));
     }
 
     /// The packets that `client` received from the restored cluster.

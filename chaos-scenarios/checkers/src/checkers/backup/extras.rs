@@ -2,7 +2,7 @@
 
 use super::evidence::{Evidence, Session};
 use crate::checkers::Violation;
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::causes::may_have_refused;
 use crate::checkers::messages::have_equal_properties;
 use crate::model::{Published, RecordIndex, Sub};
@@ -56,7 +56,7 @@ fn alteration(
         });
         return (!is_from_operator).then_some("although it was not published before the backup ended");
     };
-    cases::judged("message contents");
+    evidence.source.cases.judged("message contents");
     if *publish.topic != *message.topic.as_str() {
         return Some("with another topic");
     }
@@ -80,7 +80,7 @@ fn alteration(
         source.at(acknowledged) + source.ground.clock_slack() * 2 + evidence.wall_error() + EXPIRY_MARGIN;
     // A lifetime pauses while the request that restores the message is in transit or retried.
     let age_s = evidence.source_time(at).saturating_since(started + evidence.restore_duration).as_secs();
-    cases::judged("message lifetimes");
+    evidence.source.cases.judged("message lifetimes");
     // A message in flight is retransmitted after its expiry. The reader gets only retained messages then.
     let is_wrong = match u64::from(interval_s).checked_sub(age_s) {
         Some(most_s) => u64::from(left_s) > most_s.max(1),
@@ -104,7 +104,7 @@ fn wrong_options(
     let mut drops = evidence.source.drops.get(&(None, tag)).into_iter().flatten();
     let keeps_retain =
         sub.options.retain_as_published && !drops.any(|(_, reason)| *reason == DropReason::RetainedFull);
-    cases::judged("subscription options");
+    evidence.source.cases.judged("subscription options");
     if publish.qos != qos.min(granted) {
         Some("with another QoS than its subscription has")
     } else if publish.subscription_ids != sub.id.as_slice() {
@@ -131,7 +131,7 @@ fn extra_delivery(
         return Some("although no subscription matches");
     }
     let message = message?;
-    if !is_judged!("deliveries",
+    if !is_judged!(evidence.source, "deliveries",
         !is_published_once(evidence, message) => "the message is a will, or was resent",
         !is_queued_once(evidence, session, message) => "several filters match, or a loss was reported",
     ) {
@@ -238,8 +238,8 @@ fn unexpired_session(evidence: &Evidence<'_, '_>) -> Option<Violation> {
         let connack = evidence.connack(client).filter(|_| evidence.has_elapsed(longest_s))?;
         // A session that is rebuilt from its queues has no expiry.
         let has_losses = !evidence.guarantee.is_complete;
-        let is_wrong =
-            is_judged!("expired sessions", has_losses => "a loss was reported") && connack.session_present;
+        let is_wrong = is_judged!(evidence.source, "expired sessions", has_losses => "a loss was reported")
+            && connack.session_present;
         let message = format!("the restored cluster kept the session '{client_id}' beyond its {longest_s} s");
         is_wrong.then(|| evidence.violation(client, message))
     })

@@ -2,7 +2,7 @@
 
 use super::evidence::{Evidence, Session};
 use crate::checkers::Violation;
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::model::{Missing, Published, Sub, Write};
 use broker_core::TopicName;
 use broker_core::event::DropReason;
@@ -155,7 +155,7 @@ fn lost_subscription(evidence: &Evidence<'_, '_>, session: &Session<'_, '_>) -> 
         let sub = lasting_subscriptions(evidence, session, &topic).next()?;
         // All sessions that the restore omits or ends are gone before the test messages.
         let receivers = receivers(evidence, session, sub, Qos::AtLeastOnce)?;
-        cases::judged("subscriptions");
+        evidence.source.cases.judged("subscriptions");
         (!receivers.iter().any(|receiver| receiver.has_received(*tag))).then(|| {
             let (client_id, filter) = (session.life.client_id, &sub.filter);
             let message = format!(
@@ -188,7 +188,7 @@ fn lost_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
             None => "owed deliveries",
         };
         let is_lost = !receivers.iter().any(|receiver| receiver.has_received(*tag));
-        is_judged!(kind,
+        is_judged!(evidence.source, kind,
             is_lost && guarantee.records > 0 && !has_kept_subscription(receivers[0], tag)
                 => "the subscription may be in a lost record",
         ) && is_lost
@@ -213,7 +213,7 @@ fn wrong_retained_message(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     let topics = topics.into_iter().filter(|topic| !topic.starts_with('$')).filter(|topic| {
         let is_covered =
             TopicName::parse((*topic).into()).is_ok_and(|it| evidence.guarantee.covers_topic(&it));
-        is_judged!("retained topics", !is_covered => "the salvage reported the topic's shard")
+        is_judged!(evidence.source, "retained topics", !is_covered => "the salvage reported the topic's shard")
     });
     let is_dropped = |write: &Write| {
         write.tag.is_some_and(|tag| {
@@ -263,7 +263,7 @@ fn lost_setting(evidence: &Evidence<'_, '_>) -> Option<Violation> {
     }
     let imported = keys(&evidence.target.history);
     let lost = keys(evidence.source.history).iter().find(|key| {
-        is_judged!("settings", !evidence.guarantee.covers_settings => "the salvage reported stale data")
+        is_judged!(evidence.source, "settings", !evidence.guarantee.covers_settings => "the salvage reported stale data")
             && !imported.contains(key)
     })?;
     Some(evidence.violation(evidence.reader, format!("the restore lacks the acknowledged setting {lost}")))

@@ -7,7 +7,7 @@ mod losses;
 mod salvage;
 
 use super::{Checker, Verdict, Violation, if_durable};
-use crate::checkers::{cases, liveness};
+use crate::checkers::liveness;
 use crate::model::{Model, RecordIndex};
 use broker_core::event::Event;
 use evidence::Evidence;
@@ -96,7 +96,7 @@ pub(crate) fn continued_exchanges(model: &Model<'_>) -> usize {
 
 fn incomplete(model: &Model<'_>) -> Option<Violation> {
     let (index, last) = events(model.history).last()?;
-    cases::judged("backups");
+    model.cases.judged("backups");
     let message = match last {
         BackupEvent::Restored(run) => target_failure(model, run)?,
         // `unjustified_report` judges each refusal.

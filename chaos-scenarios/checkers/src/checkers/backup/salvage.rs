@@ -1,6 +1,6 @@
 //! The guarantee of a salvage: it loses only the data that it reports, and reports a loss only with a cause.
 
-use crate::checkers::{Violation, cases};
+use crate::checkers::Violation;
 use crate::model::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
@@ -75,7 +75,7 @@ pub(super) fn unjustified_report(model: &Model<'_>) -> Option<Violation> {
     let (index, report) = super::salvage_report(model.history)?;
     let ReportedLosses { missing_shards, stale_shards, is_log_truncated, records, messages, .. } =
         &report.losses;
-    cases::judged("salvages");
+    model.cases.judged("salvages");
     // One damaged byte is corrected, except in a message segment.
     let damage = report.damage.as_ref().filter(|it| it.bytes > 1 || it.file.starts_with("messages-"));
     let is_log_damaged = damage.is_some_and(|damage| !damage.file.starts_with("messages-"));

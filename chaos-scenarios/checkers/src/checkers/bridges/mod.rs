@@ -6,7 +6,7 @@ pub(super) mod retained;
 mod tests;
 
 use super::{Checker, Verdict, Violation};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::messages::{have_equal_properties, without_timestamp};
 use crate::model::bridges::{Bridges, Connection};
 use crate::model::{Delivery, Model, Published, Sub, Write};
@@ -58,7 +58,7 @@ fn mapping(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
         for delivery in deliveries {
             let message = delivery.tag.and_then(|tag| model.published.get(&tag));
             let is_remote = message.is_some_and(|message| bridges.crosses(message, delivery.client));
-            cases::judged(if is_remote { "deliveries at another site" } else { "other deliveries" });
+            model.cases.judged(if is_remote { "deliveries at another site" } else { "other deliveries" });
             let problem = match message {
                 Some(message) => alteration(model, bridges, subs, message, delivery),
                 None if is_from_operator(model, bridges, delivery) => None,
@@ -155,7 +155,7 @@ fn alteration(
 
 fn dead_letters(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
     let unjustified = bridges.letters.iter().find(|letter| {
-        cases::judged("dead letters");
+        model.cases.judged("dead letters");
         let is_operators = model.ground.admin.messages().any(|(request, message)| {
             let publish = Publish { topic: message.topic.into(), ..Publish::default() };
             (message.topic, message.tag) == (letter.topic, letter.tag)
@@ -193,7 +193,7 @@ fn state(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
             let topic = TopicName::parse(topic.into()).expect("a bridge's name is a topic level");
             let is_at_end = |site| (site == connection.site) == is_local;
             if let Some(failed) = connection.failed
-                && is_judged!("failed connections", is_disturbed(failed) => DISTURBED)
+                && is_judged!(model, "failed connections", is_disturbed(failed) => DISTURBED)
                 && let Some(client_id) = uninformed(model, bridges, connection, &topic, is_at_end)
             {
                 let what =
@@ -203,7 +203,7 @@ fn state(model: &Model<'_>, bridges: &Bridges<'_, '_>) -> Option<Violation> {
             let mut retained = bridges.retained.iter().filter(|(site, _)| is_at_end(**site));
             if is_last
                 && !bridges.retained.is_empty()
-                && is_judged!("final states", is_disturbed(connection.connected) => DISTURBED)
+                && is_judged!(model, "final states", is_disturbed(connection.connected) => DISTURBED)
                 && !retained.any(|(_, messages)| messages.get(topic.text()).is_some_and(|state| state == "1"))
             {
                 let what = format!("a bridge is connected at the end, but '{topic}' does not retain 1");

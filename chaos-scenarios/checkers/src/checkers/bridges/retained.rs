@@ -1,6 +1,6 @@
 //! Bridged sites agree on their retained messages (checker 89).
 
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::bridges::Bridges;
 use crate::model::{Model, RecordIndex, Write};
@@ -55,7 +55,7 @@ fn check_topic(
     let (latest, name) = (value_at(home, topic)?, bridges.map(topic, home, home)?);
     let is_unordered = |it: &Write| bridges.site(it.client) != home || it.will || it.expiry_s.is_some();
     if writes.iter().any(is_unordered) {
-        cases::exempt(TOPICS, "several sites, a will or an expiry change the topic");
+        model.cases.exempt(TOPICS, "several sites, a will or an expiry change the topic");
         return check_replaced(model, bridges, topic, writes, end);
     }
     // The writes that can have produced `latest`. Several deletions look alike.
@@ -76,7 +76,7 @@ fn check_topic(
             value != latest && writes.iter().any(|it| it.tag == value && wanted(it.qos.min(bridges.qos)))
         };
         let mut letters = bridges.letters.iter().filter(|letter| letter.topic == topic);
-        let is_judged = is_judged!(TOPICS,
+        let is_judged = is_judged!(model, TOPICS,
             has_drop(model, &[&name, &mapped], Some(latest)) => "a broker recorded a drop",
             letters.any(|it| it.tag == latest || it.fate == DeadLetterFate::Resent) => "a dead letter",
             latest.is_none() && bridges.is_narrowed(&name, home) => "a deletion while the filter was removed",
@@ -128,7 +128,7 @@ fn check_replaced(
         bridges.retained.iter().filter(|(site, _)| **site != home && (home == 0 || bridges.both_dial));
     sites.find_map(|(site, retained)| {
         let mapped = bridges.map(topic, home, *site)?;
-        cases::judged("expiring retained topics at another site");
+        model.cases.judged("expiring retained topics at another site");
         let is_dropped = model.history.events().any(|(.., event)| {
             matches!(event, Event::Dropped { topic: name, reason, .. }
                 if *reason != DropReason::Expired && [topic, mapped.as_str()].contains(&&**name))

@@ -632,7 +632,9 @@ fn size(publish: &Publish) -> u64 {
         publish.user_properties.iter().map(|(name, value)| name.len() + value.len() + USER_PROPERTY_BYTES);
     let response = publish.response_topic.as_ref().map_or(0, |topic| topic.len());
     let correlation = publish.correlation.as_ref().map_or(0, |data| data.len());
-    (publish.topic.len() + publish.payload.len() + user.sum::<usize>() + response + correlation) as u64
+    let content_type = publish.content_type.as_ref().map_or(0, |text| text.len());
+    let properties = user.sum::<usize>() + response + correlation + content_type;
+    (publish.topic.len() + publish.payload.len() + properties) as u64
 }
 
 /// When a shard had surely decided the PUBLISH in the record `sent`, or its gateway had lost it. `None` unless

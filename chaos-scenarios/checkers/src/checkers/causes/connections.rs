@@ -181,7 +181,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// `None` if the client sent no CONNECT, or sent malformed bytes. Both justify any refusal or close.
     fn new(cx: &'c Conditions<'m, 'a>, conn: &'m Conn<'a>, place: RecordIndex) -> Option<Self> {
         let (_, _, connect) = conn.connect?;
-        if !is_judged!("connections", exchanges::has_sent_garbage(cx.model, conn) => "the client sent garbage")
+        if !is_judged!(cx.model, "connections", exchanges::has_sent_garbage(cx.model, conn) => "the client sent garbage")
         {
             return None;
         }

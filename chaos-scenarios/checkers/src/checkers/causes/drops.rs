@@ -6,7 +6,6 @@ use super::connections::refuses_in_partition;
 use super::period::Period;
 use super::{budget, exchanges, full_queues, occupancy};
 use crate::checkers::Violation;
-use crate::checkers::cases;
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Model, Published, RecordIndex, Sub};
 use broker_core::FeatureLevel;
@@ -41,7 +40,7 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
         if !judged.insert((client_id, message.tag, *reason)) {
             return None;
         }
-        cases::judged("drop reasons");
+        model.cases.judged("drop reasons");
         let period = Period::new(model.at(message.first().place), record.at);
         let drop = Dropped { cx: &cx, message, node: *node, place, period };
         let (whose, why) = match client_id {

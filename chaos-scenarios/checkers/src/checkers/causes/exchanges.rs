@@ -148,8 +148,10 @@ pub(super) fn packet_bytes(publish: &Publish) -> u64 {
     let user = publish.user_properties.iter().map(|(name, value)| 5 + name.len() + value.len());
     let response = publish.response_topic.as_ref().map_or(0, |topic| 3 + topic.len());
     let correlation = publish.correlation.as_ref().map_or(0, |data| 3 + data.len());
-    (FRAMING + publish.topic.len() + publish.payload.len() + user.sum::<usize>() + response + correlation)
-        as u64
+    let content_type = publish.content_type.as_ref().map_or(0, |text| 3 + text.len());
+    let format = publish.payload_is_utf8.map_or(0, |_| 2);
+    let properties = user.sum::<usize>() + response + correlation + content_type + format;
+    (FRAMING + publish.topic.len() + publish.payload.len() + properties) as u64
 }
 
 /// The type and packet identifier of the response that `packet` requires, if any.

@@ -4,7 +4,6 @@
 use super::conditions::Conditions;
 use super::period::Period;
 use crate::checkers::Violation;
-use crate::checkers::cases;
 use crate::model::{RecordIndex, SETTLING};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -16,7 +15,7 @@ use sim::scenario::FaultKind;
 pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
     cx.model.history.records.iter().enumerate().find_map(|(place, record)| {
         let at = record.at;
-        cases::count("exits of nodes", None, matches!(record.what, What::NodeDown { .. }).into());
+        cx.model.cases.count("exits of nodes", None, matches!(record.what, What::NodeDown { .. }).into());
         let what = match &record.what {
             What::NodeDown { node, why: NodeDown::DiskFailed(error) } if !may_fail_io(cx, *node, place) => {
                 format!("node {node} exited, and no disk fault explains that: {error}")

@@ -7,7 +7,6 @@ use super::full_queues;
 use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
-use crate::checkers::cases;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, garbled_at};
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, TopicName};
@@ -159,7 +158,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         places: (RecordIndex, RecordIndex),
     ) -> Option<String> {
         let (cx, period) = (self.cx, self.period(places));
-        cases::count("negative answers to a PUBLISH", None, (code != 0).into());
+        self.cx.model.cases.count("negative answers to a PUBLISH", None, (code != 0).into());
         let (is_justified, why) = match code {
             0 => return None,
             NO_MATCHING_SUBSCRIBERS => {
@@ -192,7 +191,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         places: (RecordIndex, RecordIndex),
     ) -> Option<String> {
         let (cx, period, requested) = (self.cx, self.period(places), options.qos as u8);
-        cases::judged("results of a SUBSCRIBE");
+        self.cx.model.cases.judged("results of a SUBSCRIBE");
         if code < UNSPECIFIED_ERROR {
             return (code != requested)
                 .then(|| format!("the client asked for QoS {requested}, which the broker supports"));

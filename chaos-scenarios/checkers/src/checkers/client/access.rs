@@ -32,7 +32,7 @@ fn denied(model: &Model<'_>) -> Option<Violation> {
         let sent_at = message.map_or(connected_at, |message| model.at(message.first().place));
         let there = (sent_at.max(connected_at), received_at);
         let may_read = model.allowed_between(conn.client, Action::Subscribe, topic, there);
-        if is_judged!("deliveries under access rules", may_read.is_none() => "the access rules changed")
+        if is_judged!(model, "deliveries under access rules", may_read.is_none() => "the access rules changed")
             && may_read == Some(false)
         {
             let what = format!("a message on '{topic}' was delivered to a client that may not receive it");

@@ -1,6 +1,5 @@
 //! Checks that only the user who created a session can resume it or take it over (checker 43).
 
-use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::FeatureLevel;
@@ -44,7 +43,7 @@ fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
         let owner = conn.client_id().and_then(|client_id| owners.get(client_id));
         owner.is_some_and(|(_, owner)| differ(model, *owner, conn.client))
     };
-    cases::count(
+    model.cases.count(
         "CONNECTs for the session of another user",
         None,
         model.conns.values().filter(is_foreign).count(),

@@ -1,7 +1,7 @@
 //! Checks when sessions are created, resumed and discarded (checkers 18, 19, 20, 22 and 23).
 
 use super::subscriptions::{Unsolicited, unsolicited};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::delivery::first_missing;
 use crate::checkers::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Began, Conn, Expectation, Gone, Model, RecordIndex, SessionLifetime};
@@ -90,7 +90,7 @@ pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
 fn leftover(model: &Model<'_>, clean: bool) -> Option<Violation> {
     let lifetimes = model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew);
     lifetimes.filter(|lifetime| began_clean(model, lifetime) == clean).find_map(|lifetime| {
-        cases::count("sessions that replace an earlier one", None, lifetime.previous.is_some().into());
+        model.cases.count("sessions that replace an earlier one", None, lifetime.previous.is_some().into());
         let found = unsolicited(model, lifetime)?;
         let of_before = matches!(found.1, Unsolicited::OfEarlierLife(_));
         of_before.then_some(found.0)
@@ -161,7 +161,7 @@ fn expectations<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Conn<
     model.conns.values().filter(|conn| conn.accepted().is_some()).map(|conn| {
         let expectation = model.expectation(conn);
         if expectation == Expectation::Either {
-            cases::exempt(CONNACKS, "the session may or may not exist");
+            model.cases.exempt(CONNACKS, "the session may or may not exist");
         }
         (conn, expectation)
     })
@@ -170,7 +170,7 @@ fn expectations<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Conn<
 fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bool) -> Option<Violation> {
     expectations(model).find_map(|(conn, expectation)| match expectation {
         Expectation::Held { by }
-            if concerned(&model.conns[&by], conn) && is_judged!(CONNACKS) && !conn.resumed() =>
+            if concerned(&model.conns[&by], conn) && is_judged!(model, CONNACKS) && !conn.resumed() =>
         {
             let holder = &model.conns[&by];
             let client_id = conn.client_id().unwrap_or_default();
@@ -189,7 +189,7 @@ fn was_away(holder: &Conn<'_>, conn: &Conn<'_>) -> bool {
 
 fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Option<Violation> {
     expectations(model).find_map(|(conn, expectation)| match expectation {
-        Expectation::Gone(gone) if concerned(gone) && is_judged!(CONNACKS) && conn.resumed() => {
+        Expectation::Gone(gone) if concerned(gone) && is_judged!(model, CONNACKS) && conn.resumed() => {
             let why = match gone {
                 Gone::CleanStart => "the client requested a clean start",
                 Gone::NeverWas => "no client had connected with that identifier",

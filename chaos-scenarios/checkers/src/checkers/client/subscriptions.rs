@@ -1,6 +1,6 @@
 //! The broker delivers only messages that match a subscription (checkers 26 and 35).
 
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Began, Copy, Delivery, Grant, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicName;
@@ -102,9 +102,9 @@ fn is_unknown(life: &SessionLifetime<'_>) -> bool {
 
 fn unasked(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let exemption = is_unknown(life).then_some("the session's subscriptions are unknown");
-    cases::count("deliveries", exemption, model.deliveries_of(life.no).len());
+    model.cases.count("deliveries", exemption, model.deliveries_of(life.no).len());
     let removed = model.subs_of(life.no).iter().filter(|sub| sub.unsubscribed.is_some());
-    cases::count("removed subscriptions", exemption, removed.count());
+    model.cases.count("removed subscriptions", exemption, removed.count());
     let (because, why) = unsolicited(model, life)?;
     (!matches!(why, Unsolicited::OfEarlierLife(_))).then_some(because)
 }
@@ -121,7 +121,7 @@ fn overlap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
         let first = copies.iter().find(|delivery| delivery.copy == Copy::First)?;
         let last = copies.last()?;
         let subs = settled(model, life, message, last.place);
-        let is_judged = is_judged!("received messages",
+        let is_judged = is_judged!(model, "received messages",
             message.was_resent() => "a resend of the message may have matched other subscriptions",
             subs.is_none() => "the message is a will, or a subscription is shared or may have changed",
         );

@@ -86,7 +86,7 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
         let sooner =
             model.ground.went_down(asked, place) || model.ground.disturbed(model.at(asked), model.at(place));
         let is_other = dismissed.reason != TAKEN_OVER && old.is_v5();
-        let is_judged = is_judged!("reason codes of takeovers",
+        let is_judged = is_judged!(model, "reason codes of takeovers",
             is_other && sooner => "a node or link had a fault",
             is_other && (old.left.is_some() || !behaved(model, old)) => "the client left or misbehaved",
             dismissed.reason == SERVER_BUSY && old.places.iter().any(|sent| may_have_refused(model, *sent, place))
@@ -99,7 +99,7 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
         }
     }
     let silent_link = model.ground.half_open(old.client, old.opened_at, model.ground.last_at);
-    let is_judged = is_judged!("takeovers",
+    let is_judged = is_judged!(model, "takeovers",
         old.closed.is_none() && silent_link => "the older connection is half-open",
         model.ground.end.is_none() || model.ground.healed.is_none() => "the run was cut short",
     );
@@ -155,7 +155,7 @@ fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<V
     };
     let is_late = open_until > due_at;
     let is_judged =
-        is_judged!("takeovers", is_late && !would_notice() => "the client could not see the close");
+        is_judged!(model, "takeovers", is_late && !would_notice() => "the client could not see the close");
     (is_judged && is_late).then(|| {
         let open_s = open_until.saturating_since(model.at(taken)).as_secs_f64();
         let what = format!("a connection was still open {open_s:.1} s after its session had been taken over");
@@ -198,7 +198,7 @@ fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violatio
         if let Packet::Publish(publish) = packet {
             let Some(message) = publish.tag().and_then(|tag| model.published.get(&tag)) else { continue };
             let sent = message.first().place;
-            let is_judged = is_judged!("messages that arrive after a takeover",
+            let is_judged = is_judged!(model, "messages that arrive after a takeover",
                 sent > taken && model.at(sent) < fenced_at => "the old gateway may not know of the takeover",
             );
             if is_judged && sent > taken {

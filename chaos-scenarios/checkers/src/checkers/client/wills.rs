@@ -164,7 +164,7 @@ fn unsent(
     let is_delayed = conn.connect?.2.will.as_ref()?.delay_s > 0;
     let has_returned = || rivals(model, conn).any(|other| other.opened > conn.opened);
     let is_judged = (is_abnormal || due_at.is_some())
-        && is_judged!("abnormal closes with a will",
+        && is_judged!(model, "abnormal closes with a will",
             model.may(conn, Action::Publish, &will.topic) != Some(true) => "the will may be forbidden",
             due_at.is_none() && suppressed(model, conn, RecordIndex::MAX).is_some()
                 => "the session was resumed within the delay, which WillSuppressed judges",
@@ -187,7 +187,7 @@ fn unsent(
                 })
         });
         let Some(sub) = sub else { continue };
-        let is_judged = is_judged!("deliveries of due wills",
+        let is_judged = is_judged!(model, "deliveries of due wills",
             model.may_have_expired(will, model.ground.last_at) => "the will message may expire",
             !may_receive(model, lifetime, will) => "the will was dropped, or may be forbidden or too large",
         );
@@ -260,7 +260,7 @@ fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) 
 fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let is_cancelled = suppressed(model, conn, RecordIndex::MAX).is_some();
     if is_cancelled || conn.has_withdrawn_will() {
-        is_judged!("cancelled wills", !is_cancelled => "the DISCONNECT may have been lost, or had an error");
+        is_judged!(model, "cancelled wills", !is_cancelled => "the DISCONNECT may have been lost, or had an error");
     }
     let (lifetime, place) =
         model.lives.iter().find_map(|lifetime| Some((lifetime, got(model, lifetime, will)?)))?;

@@ -2,7 +2,7 @@
 //! recording subscriptions (checker 98).
 
 use super::if_ordered;
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Conn, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::FeatureLevel;
@@ -72,7 +72,7 @@ fn if_annotated(model: &Model<'_>, check: fn(&Model<'_>) -> Option<Violation>) -
     if model.scenario.annotates_messages() {
         return if_ordered(model, check);
     }
-    cases::exempt_run("messages are not annotated");
+    model.cases.exempt_run("messages are not annotated");
     Verdict::Holds
 }
 
@@ -94,7 +94,7 @@ fn first_wrong_time(model: &Model<'_>) -> Option<Violation> {
     model.deliveries.iter().flatten().find_map(|delivery| {
         let (message, conn) = (model.published.get(&delivery.tag?)?, &model.conns[&delivery.conn]);
         let (times, sent) = (arrival_times(delivery), message.first().place);
-        let is_judged = is_judged!("deliveries",
+        let is_judged = is_judged!(model, "deliveries",
             !conn.is_v5() => "the subscriber uses MQTT 3.1.1",
             times.is_empty() && supported_from.is_none_or(|at| model.at(sent) < at)
                 => "the feature level may be too low",
@@ -180,7 +180,7 @@ fn first_unqueued(model: &Model<'_>) -> Option<Violation> {
             let plain = subs.iter().filter(|sub| !sub.is_shared() && !sub.options.no_local);
             let matching = plain.filter(|sub| sub.matches(&message.topic));
             let qos = matching.filter_map(|sub| model.surely(session.no, sub, sent, *accepted)).max()?;
-            let is_due = qos.min(message.qos) == Qos::AtMostOnce && is_judged!("QoS 0 messages",
+            let is_due = qos.min(message.qos) == Qos::AtMostOnce && is_judged!(model, "QoS 0 messages",
                 supported_from.is_none_or(|at| model.at(sent) < at) => "the feature level may be too low",
                 left_at.is_none_or(|at| model.at(sent) < at) => "the session may not have been absent",
                 !session.at_rest => crate::checkers::NOT_AT_REST,
@@ -208,7 +208,7 @@ fn first_unrecorded(model: &Model<'_>) -> Option<Violation> {
                 model.published.get(&tag).filter(|it| it.will_of.is_none() && sub.matches(&it.topic))?;
             let sent = message.first().place;
             model.surely(session.no, sub, sent, accepted)?;
-            let is_due = is_judged!("recorded messages",
+            let is_due = is_judged!(model, "recorded messages",
                 !model.records_at(sent) => "the feature level may be too low",
                 model.at(sent) < known_from => "the gateway may not have known the subscription",
                 !session.at_rest => crate::checkers::NOT_AT_REST,

@@ -36,7 +36,7 @@ fn first_extra(model: &Model<'_>) -> Option<Violation> {
         deliveries.iter().filter(|delivery| !delivery.retained).find_map(|delivery| {
             let message = model.published.get(&delivery.tag?)?;
             let is_special = |sub: &Sub<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
-            let is_plain = is_judged!("live deliveries",
+            let is_plain = is_judged!(model, "live deliveries",
                 message.sent.len() > 1 || message.will_of.is_some() => "the message is a will or was resent",
                 subs.iter().any(is_special) => "a shared or inherited subscription matches",
                 model.is_unlocked_copy(session, delivery) => "the message was locked after its first copy",

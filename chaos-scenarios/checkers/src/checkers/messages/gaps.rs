@@ -2,7 +2,7 @@
 
 use super::if_ordered;
 use super::stability::Stability;
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::auth::Action;
@@ -58,11 +58,11 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
         });
         pairs.find_map(|(missing, later, delivery)| {
             if received.contains(&missing.tag) {
-                cases::judged(MESSAGES);
+                model.cases.judged(MESSAGES);
                 return None;
             }
             let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
-            let is_due = is_judged!(MESSAGES,
+            let is_due = is_judged!(model, MESSAGES,
                 !is_accepted_before(model, missing, later) => "the acceptance order is unknown",
                 is_excused(model, session, missing, delivery.place)
                     => "the message was dropped, or may have expired",

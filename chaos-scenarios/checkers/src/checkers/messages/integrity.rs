@@ -1,6 +1,5 @@
 //! Messages arrive as they were published (checker 76).
 
-use crate::checkers::cases;
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use crate::model::admin::AdminRequest;
@@ -52,14 +51,14 @@ fn unaltered(model: &Model<'_>) -> Verdict {
             What::Received { conn, packet: Packet::Publish(delivered), .. }
                 if !delivered.is_report() && !delivered.topic.is_empty() =>
             {
-                cases::judged("deliveries");
+                model.cases.judged("deliveries");
                 let altered = match sent.get(&(&delivered.payload, &delivered.topic)) {
                     None => "a payload".to_owned(),
                     Some(_) if !model.conns[conn].is_v5() => continue,
                     Some(originals) => {
                         let (first, kind) = &originals[0];
                         if first.correlation.is_some() {
-                            cases::judged(kind);
+                            model.cases.judged(kind);
                         }
                         let mut originals = originals.iter().map(|(original, _)| original);
                         if originals.any(|original| match is_timestamped {
@@ -101,11 +100,12 @@ pub(in crate::checkers) fn without_timestamp(publish: &Publish) -> Publish {
     publish
 }
 
-/// The User Properties of a history include the Content Type and the Payload Format Indicator.
 pub(in crate::checkers) fn have_equal_properties(one: &Publish, other: &Publish) -> bool {
     one.user_properties == other.user_properties
         && one.response_topic == other.response_topic
         && one.correlation == other.correlation
+        && one.content_type == other.content_type
+        && one.payload_is_utf8 == other.payload_is_utf8
 }
 
 #[cfg(test)]
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn each_alteration_is_found() {
-        let alterations: [fn(&mut Publish); 7] = [
+        let alterations: [fn(&mut Publish); 9] = [
             |publish| publish.payload = [b"x", &publish.payload[..]].concat().into(),
             |publish| publish.payload = [&publish.payload[..], b"|x"].concat().into(),
             |publish| publish.payload.clear(),
@@ -124,6 +124,8 @@ mod tests {
             |publish| publish.user_properties.push(("k".into(), "v".into())),
             |publish| publish.response_topic = Some("b".into()),
             |publish| publish.correlation = Some("b".into()),
+            |publish| publish.content_type = Some("b".into()),
+            |publish| publish.payload_is_utf8 = Some(true),
         ];
         for alter in alterations {
             let mut builder = HistoryBuilder::new();

@@ -20,7 +20,6 @@ pub(super) use integrity::{UNALTERED, have_equal_properties, without_timestamp};
 pub(super) use observed_writes::observed_writes;
 pub(super) use stability::Stability;
 
-use crate::checkers::cases;
 use crate::checkers::{Verdict, Violation, if_durable};
 use crate::model::{Conn, Model};
 use sim::scenario::Architecture;
@@ -34,7 +33,7 @@ pub(super) fn has_ordered_topics(model: &Model<'_>) -> bool {
 fn if_ordered(model: &Model<'_>, check: fn(&Model<'_>) -> Option<Violation>) -> Verdict {
     if_durable(model, || {
         if !has_ordered_topics(model) {
-            cases::exempt_run("another broker, or a federated architecture");
+            model.cases.exempt_run("another broker, or a federated architecture");
             return None;
         }
         check(model)

@@ -5,9 +5,9 @@
 //! offline, and announces itself with a retained publish, which means online.
 
 use super::readings::{may_exceed_retained_limits, queue_limits};
+use crate::checkers::Violation;
 use crate::checkers::liveness::last_refusals;
 use crate::checkers::timing::owed_wills::WILL_DELIVERY;
-use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub, Write, held_until};
 use broker_core::FeatureLevel;
@@ -43,10 +43,10 @@ pub(super) fn first_misreport(
                 devices.set_state(topic, state);
                 add_views(model, bridges, topic, announcement, &mut devices);
             }
-            None => cases::exempt(VIEWS, "the history does not determine the state"),
+            None => model.cases.exempt(VIEWS, "the history does not determine the state"),
         }
     }
-    cases::count(VIEWS, None, devices.judged_views());
+    model.cases.count(VIEWS, None, devices.judged_views());
     let misreport = devices.misreports().into_iter().next()?;
     let writes = model.writes.get(misreport.device.as_str()).into_iter().flatten();
     Some(Violation::at(model, end, misreport.to_string()).after(writes.map(Write::first)))

@@ -12,7 +12,7 @@ pub(super) use devices::is_trying;
 pub(crate) use readings::ledger;
 
 use super::messages::has_ordered_topics;
-use super::{Checker, Verdict, cases, if_durable};
+use super::{Checker, Verdict, if_durable};
 use crate::model::Model;
 use crate::model::bridges::Bridges;
 
@@ -38,7 +38,7 @@ pub(super) const OUTCOMES: Checker = Checker {
 fn check(model: &Model<'_>) -> Verdict {
     if_durable(model, || {
         let Some(end) = model.ground.end.filter(|_| has_ordered_topics(model)) else {
-            cases::exempt_run("another broker, a federated architecture, or an aborted run");
+            model.cases.exempt_run("another broker, a federated architecture, or an aborted run");
             return None;
         };
         let bridges = Bridges::of(model);

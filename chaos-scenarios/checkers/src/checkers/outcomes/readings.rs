@@ -1,7 +1,7 @@
 //! Translates the publishes and sessions of a history into the ledger's readings and consumers.
 
+use crate::checkers::Violation;
 use crate::checkers::timing::owed_wills::{OwedWill, WILL_DELIVERY, owed_wills};
-use crate::checkers::{Violation, cases};
 use crate::model::bridges::Bridges;
 use crate::model::{Conn, Down, Grant, Model, Published, RecordIndex, SessionLifetime, Sub, Window};
 use broker_core::FeatureLevel;
@@ -57,9 +57,9 @@ pub(super) fn first_loss(
 ) -> Option<Violation> {
     let readings = ledger(model, bridges);
     let balance = readings.balance();
-    cases::count(DELIVERIES, None, balance.owed);
+    model.cases.count(DELIVERIES, None, balance.owed);
     for (exception, count) in &balance.excepted {
-        cases::count(DELIVERIES, Some(exception.text()), *count);
+        model.cases.count(DELIVERIES, Some(exception.text()), *count);
     }
     let loss = balance.losses.first()?;
     let messages: Vec<&Published<'_>> = model.published.values().collect();

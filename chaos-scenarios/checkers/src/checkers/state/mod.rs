@@ -167,7 +167,7 @@ pub fn is_liveness(number: u8) -> bool {
 
 fn finding(model: &Model<'_>, invariant: StateInvariant) -> Verdict {
     let records = &model.history.records;
-    is_judged!("monitored runs", !model.ground.has_exact_timing() => "another engine than the simulator");
+    is_judged!(model, "monitored runs", !model.ground.has_exact_timing() => "another engine than the simulator");
     Verdict::first(records.iter().enumerate().find_map(|(index, record)| match &record.what {
         What::StateViolation(violation) if violation.invariant == invariant => {
             let groups = named_groups(&violation.message);

@@ -6,7 +6,7 @@ use super::{
     Acknowledged, client_delays, groups, idle_intervals, if_exact, pending_subscriptions, seconds,
     transfer_time,
 };
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Scope, before, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
@@ -42,7 +42,7 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     check: |model| {
         if_exact(model, |availability| {
             if let Some(why) = model.ground.forgetful() {
-                cases::exempt_run(why);
+                model.cases.exempt_run(why);
                 return None;
             }
             let (acknowledged, accepted) = (acknowledged(model), accepted(model));
@@ -132,7 +132,7 @@ fn late_delivery(
             let Some(&(place, message)) =
                 acknowledged.get(next).filter(|(place, _)| model.at(*place) + bound < until)
             else {
-                cases::judged(INTERVALS);
+                model.cases.judged(INTERVALS);
                 continue;
             };
             let from = from.max(model.at(place));
@@ -147,7 +147,7 @@ fn late_delivery(
                     + wait_for_previous_gateway(model, availability, session, conn, message, until),
                 excused,
             );
-            if is_judged!(INTERVALS, due_at >= until => "an outage or a fault extended the deadline") {
+            if is_judged!(model, INTERVALS, due_at >= until => "an outage or a fault extended the deadline") {
                 let what = format!(
                     "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was accepted at {} \
                      and due at {}, after the shards had been available for {:.3} s",

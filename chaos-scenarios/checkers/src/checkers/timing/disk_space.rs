@@ -1,7 +1,6 @@
 //! Checks that clients lose no messages because of one member's small disk, or another session's backlog.
 
 use super::if_exact;
-use crate::checkers::cases;
 use crate::checkers::{Checker, Violation};
 use crate::model::Model;
 use broker_core::FeatureLevel;
@@ -29,7 +28,7 @@ pub(in crate::checkers) const SMALL_MINORITY_TOLERATED: Checker = Checker {
         if_exact(model, |_| {
             let small = small_disks(model)?;
             (2 * small.len() < model.scenario.topology.nodes.len()).then_some(())?;
-            cases::judged("runs with a minority of small disks");
+            model.cases.judged("runs with a minority of small disks");
             let spells = full_spells(model);
             let is_handing_over = |at| spells.iter().any(|(_, from, _)| (*from..*from + NEWS).contains(&at));
             first_loss(model, |_| true, is_handing_over).or_else(|| unreported(model, &spells))
@@ -58,7 +57,7 @@ pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
                 subscribers.filter(|(life, ..)| life.conns.len() > 1).map(|(life, ..)| life.client_id);
             let [absent] = absent.collect::<Vec<_>>()[..] else { return None };
             (is_large && small.len() == nodes.len()).then_some(())?;
-            cases::judged("runs with one backlog on small disks");
+            model.cases.judged("runs with one backlog on small disks");
             first_loss(model, |it| it != absent, |_| false)
         })
     },

@@ -36,7 +36,7 @@ fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Windo
     let FaultKind::SlowSync { node, extra_ms: 1_500.. } = *fault.kind else { return None };
     let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
     let (nodes, calm_from) = (&model.scenario.topology.nodes, before(fault.from, Duration::from_secs(2)));
-    let is_judged = is_judged!("disk stalls",
+    let is_judged = is_judged!(model, "disk stalls",
         !(3..=usize::from(replicas)).contains(&nodes.len()) => "not every member holds every shard",
         nodes.iter().any(|spec| spec.sync_us.max >= 100_000) => "the other disks are slow",
         model.level_reached_at(FeatureLevel::new(4)).is_none_or(|at| at > calm_from) => "below feature level 4",

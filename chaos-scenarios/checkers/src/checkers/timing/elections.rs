@@ -1,7 +1,7 @@
 //! Elections end in time, and happen only for a reason.
 
 use super::{if_exact, seconds};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::Model;
 use crate::model::availability::Availability;
@@ -37,7 +37,7 @@ pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
 
 fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
     availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
-        cases::count("leaderless periods with a healthy majority", None, leadership.vacancies.len());
+        model.cases.count("leaderless periods with a healthy majority", None, leadership.vacancies.len());
         let late = leadership.vacancies.iter().find(|vacancy| vacancy.from + vacancy.bound < vacancy.until)?;
         let what = format!(
             "shard {shard} elected no leader from {} to {}, although a majority of its voters was healthy and \
@@ -57,7 +57,7 @@ fn deposed_leader(model: &Model<'_>, availability: &Availability) -> Option<Viol
     availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
         for term in 1..leadership.terms.len() {
             let is_removed = leadership.after_removals.contains(&term);
-            is_judged!("new terms", is_removed => "the leader's replica moved");
+            is_judged!(model, "new terms", is_removed => "the leader's replica moved");
         }
         let usurper = *leadership.usurpers.first()?;
         let (old, new) = (&leadership.terms[usurper - 1], &leadership.terms[usurper]);

@@ -23,7 +23,6 @@ mod tests;
 pub(super) mod timers;
 
 use super::{Verdict, Violation};
-use crate::checkers::cases;
 use crate::model::availability::{Availability, Interval, NEVER, Scope, deadline};
 use crate::model::{Conn, Model, Published, RecordIndex, SessionLifetime, Sub, garbled_at};
 use broker_core::time::{Duration, Instant};
@@ -40,7 +39,7 @@ const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// The verdict of `check`, if the run allows exact deadlines: in the simulator, and not federated.
 fn if_exact(model: &Model<'_>, check: impl FnOnce(&Availability) -> Option<Violation>) -> Verdict {
     let Some(availability) = model.availability() else {
-        cases::exempt_run("another engine than the simulator, or a federated architecture");
+        model.cases.exempt_run("another engine than the simulator, or a federated architecture");
         return Verdict::Holds;
     };
     Verdict::first(check(availability))

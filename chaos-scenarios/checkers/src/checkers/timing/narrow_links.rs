@@ -3,7 +3,7 @@
 
 use super::requests::publish_shards;
 use super::{if_exact, seconds, served_until};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, deadline};
 use crate::model::requests::{self, RequestKind};
@@ -138,7 +138,7 @@ fn transmission_time(bytes: u64, bytes_per_ms: u64) -> Duration {
 }
 
 fn lost_connection(model: &Model<'_>) -> Option<Violation> {
-    cases::count("connections", None, model.conns.len());
+    model.cases.count("connections", None, model.conns.len());
     model.history.records.iter().enumerate().find_map(|(place, record)| {
         let What::Broker { node, event: Event::Disconnected { conn, code, why, .. } } = &record.what else {
             return None;
@@ -196,7 +196,7 @@ fn late_publish(
             previous_answer = previous_answer.max(answered_at);
         }
         if !matches!(request.kind, RequestKind::Publish(_)) || answered_at <= from + bound {
-            cases::count("publishes", None, matches!(request.kind, RequestKind::Publish(_)).into());
+            model.cases.count("publishes", None, matches!(request.kind, RequestKind::Publish(_)).into());
             continue;
         }
         let needed = publish_shards(model, availability, conn, &request);
@@ -205,7 +205,7 @@ fn late_publish(
         };
         let excused = periods.iter().filter(|(_, shards)| shards.iter().any(delays));
         let due_at = deadline(from, bound, excused.map(|(interval, _)| *interval).collect());
-        if is_judged!("publishes", answered_at <= due_at => "the request's shards carried bulk data") {
+        if is_judged!(model, "publishes", answered_at <= due_at => "the request's shards carried bulk data") {
             let what = format!(
                 "{} to node {} was unanswered at {}; it was sent at {}, and the bulk data of its shards explains \
                  no such delay",
@@ -256,7 +256,7 @@ fn unhandled_member(model: &Model<'_>, availability: &Availability) -> Option<Vi
         loads(model, availability).into_iter().filter(|load| load.at >= from).find(overloads)?.at;
     let due_at = Some(overloaded_at + HANDLING).filter(|due_at| *due_at < until)?;
     let due = model.history.records.iter().position(|record| record.at > due_at)?;
-    cases::judged("overloaded members");
+    model.cases.judged("overloaded members");
     let reports = model.history.records[..due].iter().filter_map(|record| match &record.what {
         What::Health(health) => Some((health.node, health)),
         _ => None,

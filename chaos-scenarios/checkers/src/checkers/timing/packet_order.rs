@@ -71,7 +71,7 @@ fn misordered(
         let is_new = life.began == Began::Anew && subs.iter().all(|sub| sub.conn == conn.id);
         let from = subs.first().filter(|_| is_new).map_or(conn.opened_at, |sub| model.at(sub.requested));
         let (since, until) = (before(from, AFTERMATH), model.at(delivery.place));
-        if !is_judged!("deliveries",
+        if !is_judged!(model, "deliveries",
             from < supported_from => "the feature level may be too low",
             faults.iter().any(|(begin, end)| *begin <= until && since <= *end) => "a fault affected the connection",
         ) {

@@ -2,7 +2,7 @@
 //! each connect. A late will message must not overwrite the newer state.
 
 use super::{if_exact, seconds};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, LEASE, before};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, Write, held_until};
@@ -98,7 +98,7 @@ fn overwrites(
         let seen_at = model.at(copy.place);
         let lost_at = lost_at(model, conn, seen_at)?;
         let due_at = lost_at + delay;
-        let is_judged = is_judged!("deliveries of retained wills",
+        let is_judged = is_judged!(model, "deliveries of retained wills",
             may_delay_frames(model, availability, lost_at.min(published_at), published_at)
                 => "a fault may have delayed frames",
         );
@@ -208,7 +208,7 @@ fn wrongly_superseded(
     conn: &Conn<'_>,
     place: RecordIndex,
 ) -> Option<Violation> {
-    cases::judged("superseded wills");
+    model.cases.judged("superseded wills");
     let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
     let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
     let slack = model.ground.clock_slack_between(Instant::ZERO, model.at(place));

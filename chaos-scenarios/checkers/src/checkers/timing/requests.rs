@@ -1,7 +1,7 @@
 //! Requests are answered in time whenever their shards are available.
 
 use super::{client_delays, if_exact, seconds, served_until, transfer_time};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::causes::may_have_refused;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Effect, Interval, Scope, Target, before, deadline};
@@ -73,7 +73,7 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
         previous_answer = previous_answer.max(answered_at);
         let bound = if request.kind == RequestKind::Connect { budget.connack() } else { budget.response() };
         if answered_at <= from + bound {
-            cases::judged("requests");
+            model.cases.judged("requests");
             continue;
         }
         let bound = bound + transfer_time(model, availability, conn, (before(from, bound), answered_at));
@@ -88,7 +88,8 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
         };
         let bound = bound + queueing + lingering(model, availability, conn, &request);
         let due_at = due_at(model, availability, conn, &request, from, bound);
-        if is_judged!("requests", answered_at <= due_at => "an outage or a fault extended the deadline") {
+        if is_judged!(model, "requests", answered_at <= due_at => "an outage or a fault extended the deadline")
+        {
             let outcome =
                 if request.answered.is_some() { "was answered only at" } else { "was unanswered at" };
             let what = format!(

@@ -3,7 +3,7 @@
 //! The status is the broker's own: [`Health::is_green`] and [`Health::incidents`], on every running node.
 
 use super::{client_delays, if_exact, seconds, served_until, transfer_time};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::health::LAG_MAX;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Effect, Interval};
@@ -34,7 +34,7 @@ pub(in crate::checkers) const HARM_REPORTED: Checker = Checker {
     check: |model| {
         if_exact(model, |availability| {
             if !model.ground.is_cluster() {
-                cases::exempt_run("a single node");
+                model.cases.exempt_run("a single node");
                 return None;
             }
             let judge = Judge { model, availability, status: Status::read(model) };
@@ -139,7 +139,7 @@ impl<'m, 'a> Judge<'m, 'a> {
                 let from = from + transfer_time(model, self.availability, conn, (from, until));
                 let silent = lasting_parts((from, until)).find(|part| {
                     let is_green = self.status.is_green_throughout(*part);
-                    is_judged!(HARMS, is_green && self.is_slowed(conn, *part) => "a fault caused delays")
+                    is_judged!(model, HARMS, is_green && self.is_slowed(conn, *part) => "a fault caused delays")
                         && is_green
                 });
                 if let Some(part) = silent {
@@ -163,7 +163,7 @@ impl<'m, 'a> Judge<'m, 'a> {
                 let interval = (model.at(first.sent), model.at(last.answered));
                 let is_green = self.status.is_green_throughout(interval);
                 let mut exemptions = series[index..=end].iter().filter_map(|it| self.exemption(it, interval));
-                if cases::count_one(HARMS, is_green.then(|| exemptions.next()).flatten()) && is_green {
+                if model.cases.count_one(HARMS, is_green.then(|| exemptions.next()).flatten()) && is_green {
                     let harm = format!("{} was refused with 0x{:02X}", first.conn.client, first.code);
                     return Some(self.unreported(first.answered, &harm, interval).after([last.answered]));
                 }
@@ -235,7 +235,7 @@ impl<'m, 'a> Judge<'m, 'a> {
                     model.history.events().filter(|(at, ..)| (sent_at..=interval.1).contains(at));
                 events.any(|(.., event)| matches!(event, Event::Leading { .. }))
             };
-            let is_judged = is_judged!(HARMS,
+            let is_judged = is_judged!(model, HARMS,
                 is_green && has_new_leader() => "the leader may have changed",
                 is_green && self.has_slow_member(interval) => "a fault caused delays");
             (is_judged && is_green).then(|| {
@@ -256,7 +256,7 @@ impl<'m, 'a> Judge<'m, 'a> {
                 let mut begun = ground.windows.iter().filter(|fault| fault.from <= until);
                 ground.forgetful().is_some() || begun.any(|fault| fault.changes_membership())
             });
-            let is_judged = is_judged!("warnings", may_persist => "a fault has lasting effects");
+            let is_judged = is_judged!(self.model, "warnings", may_persist => "a fault has lasting effects");
             let (from, until) = quiet.filter(|_| is_judged)?;
             let (node, from, until) = (health.node, seconds(from), seconds(until));
             let what =

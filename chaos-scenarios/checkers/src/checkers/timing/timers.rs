@@ -3,7 +3,7 @@
 //! The broker's events show when a will message was published or a session ended, so no subscriber is needed.
 
 use super::{client_delays, if_exact, seconds};
-use crate::checkers::cases::{self, is_judged};
+use crate::checkers::cases::is_judged;
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{
     Availability, Effect, LEASE, LEASE_SURVIVES, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce,
@@ -137,7 +137,7 @@ impl<'m, 'a> Timers<'m, 'a> {
 
     fn check(&self, timer: Timer) -> Option<Violation> {
         if let Some(why) = self.model.ground.forgetful() {
-            cases::exempt_run(why);
+            self.model.cases.exempt_run(why);
             return None;
         }
         let violations = self.model.conns.values().filter_map(|conn| {
@@ -243,7 +243,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             return None;
         }
         let Some((detached_at, cause)) = self.latest_detach(conn, shard) else {
-            cases::exempt("timers", "the run ended before the gateway's lease");
+            model.cases.exempt("timers", "the run ended before the gateway's lease");
             return None;
         };
         let is_deferred = timer == Timer::Expiry && longest.is_zero();
@@ -252,7 +252,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let is_late = fired_at > due_at;
         let deleted_at = model.ground.possible_deletion(conn, due_at).map_or(NEVER, |it| it.submitted_at);
         let earliest = deleted_at.min(ended_at + shortest);
-        let is_judged = is_judged!("timers",
+        let is_judged = is_judged!(model, "timers",
             is_late && !longest.is_zero() && self.has_rival(conn, due_at) => "the client may have returned",
             is_late && self.may_lose_event(shard, earliest, due_at) => "the leader failed",
         );

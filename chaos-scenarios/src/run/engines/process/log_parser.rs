@@ -108,7 +108,7 @@ impl Fields<'_> {
 }
 
 fn drop_reason(name: &str) -> Option<DropReason> {
-    DropReason::all().find(|reason| format!("{reason:?}") == name)
+    DropReason::ALL.into_iter().find(|reason| format!("{reason:?}") == name)
 }
 
 fn session_end(name: &str) -> Option<SessionEnd> {

@@ -10,7 +10,7 @@ use bytes::{Buf as _, Bytes};
 use quorate_node::transport::{Listener, Net as _, TokioNet};
 use quorate_node::util::deadline_timer::DeadlineTimer;
 use sans_io_sim::fault::retransmission_delay;
-use sim::conductor::PeerWeather;
+use sim::conductor::LinkFaults;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -38,7 +38,7 @@ pub(in crate::run) struct Relays(BTreeMap<(NodeId, NodeId), Rc<Relay>>);
 
 /// The fault state of the traffic from one node to another.
 struct Relay {
-    faults: Cell<PeerWeather>,
+    faults: Cell<LinkFaults>,
     /// The share of packets that is lost.
     loss_percent: Cell<u8>,
     rng: RefCell<Rng>,
@@ -61,7 +61,7 @@ impl Relays {
     }
 
     /// Sets each relay's link faults and packet loss to the result of `faults`.
-    pub(in crate::run) fn set(&self, faults: impl Fn(NodeId, NodeId) -> (PeerWeather, u8)) {
+    pub(in crate::run) fn set(&self, faults: impl Fn(NodeId, NodeId) -> (LinkFaults, u8)) {
         for ((from, to), relay) in &self.0 {
             let (faults, loss_percent) = faults(*from, *to);
             relay.loss_percent.set(loss_percent);
@@ -126,7 +126,7 @@ impl Relay {
     }
 
     /// The current link faults. The task of `context` is woken when they change.
-    fn watch(&self, context: &Context<'_>) -> PeerWeather {
+    fn watch(&self, context: &Context<'_>) -> LinkFaults {
         let mut wakers = self.wakers.borrow_mut();
         if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
             wakers.push(context.waker().clone());
@@ -198,7 +198,7 @@ impl Link {
     }
 }
 
-fn is_closed(faults: PeerWeather) -> bool {
+fn is_closed(faults: LinkFaults) -> bool {
     faults.blocked || faults.clogged
 }
 

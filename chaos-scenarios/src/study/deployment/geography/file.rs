@@ -1,7 +1,7 @@
 //! Reads the geography from the keys of a site file.
 
 use super::{DELAY_MS_MAX, Geography, GroupRules, NamedLink, Popularity, Site, link_file};
-use crate::study::deployment::{ARRIVAL_MS, Clients, Deployment, NODES_MAX, SiteModel};
+use crate::study::deployment::{ARRIVAL_MS, Clients, Deployment, NODES_MAX};
 use crate::study::experiment::{FaultClass, Link};
 use quorate_common::duration::{MILLISECOND, parse_exact};
 use serde::Deserialize;
@@ -50,8 +50,8 @@ impl Geography {
         mut file: Table,
         dir: &Path,
         delay_ms: Option<u64>,
-        scale: impl FnOnce(SiteModel) -> Result<SiteModel, String>,
-    ) -> Result<(SiteModel, Self), String> {
+        scale: impl FnOnce(Deployment) -> Result<Deployment, String>,
+    ) -> Result<(Deployment, Self), String> {
         let mut keys = remove_keys(&mut file, &KEYS);
         let tables = file.get_mut("clients").and_then(Value::as_array_mut).into_iter().flatten();
         let group_keys: Vec<Table> =
@@ -63,10 +63,10 @@ impl Geography {
         {
             return Err("the sites have the nodes; remove `nodes`, or set it in a [[sites]] table".to_owned());
         }
-        let mut model = scale(SiteModel::from_table(file)?)?;
-        model.deployment.apart_ms = if named.is_some() { 0 } else { delay_ms.unwrap_or(0) };
-        let mut geography = named.unwrap_or_else(|| Geography::uniform(&model.deployment));
-        geography.read_rules(keys, group_keys, &model.deployment)?;
+        let mut model = scale(Deployment::from_table(file)?)?;
+        model.apart_ms = if named.is_some() { 0 } else { delay_ms.unwrap_or(0) };
+        let mut geography = named.unwrap_or_else(|| Geography::uniform(&model));
+        geography.read_rules(keys, group_keys, &model)?;
         Ok((model, geography))
     }
 

@@ -1,5 +1,5 @@
 use super::Effort;
-use crate::study::deployment::SiteModel;
+use crate::study::deployment::Deployment;
 use crate::study::experiment::Costs;
 use sim::measure::Operations;
 
@@ -12,7 +12,7 @@ const LAB: &str = "about = ''\nnodes = 3\nseconds = 12\n\
 fn expect(file: &str, cost_us: f64, parts: &[&str]) -> String {
     let cpu_us = Operations::from_array(Operations::default().to_array().map(|_| cost_us));
     let costs_us = Costs { cpu_us, ..Costs::default() };
-    let model = SiteModel::parse(&format!("profile = 'generic'\n{file}")).expect("the file is valid");
+    let model = Deployment::parse(&format!("profile = 'generic'\n{file}")).expect("the file is valid");
     let (text, candidates) = super::verdict(&model, costs_us, Effort { first_seed: 0, seeds: 1, jobs: 1 });
     assert!(parts.iter().all(|part| text.contains(part)), "{parts:?}:\n{text}");
     let passed = candidates.iter().position(|candidate| candidate.meets_targets);

@@ -1,13 +1,11 @@
 //! Simulates one design under each condition, and checks the results against the targets.
 
 use super::design::{Design, Tuning, nodes_down};
-use crate::study::deployment::file::{Clients, Deployment, SiteModel};
+use crate::study::deployment::file::{Clients, Deployment};
 use crate::study::deployment::geography::Arrangement;
 use crate::study::deployment::targets::Targets;
 use crate::study::deployment::{Figures, measure, memory, scenario};
-use crate::study::experiment::{
-    ClientProfile, Costs, FaultClass, Layout, Metric, READY_MS, Sample, Variant, run_seeds,
-};
+use crate::study::experiment::{Costs, FaultClass, Layout, Metric, READY_MS, Sample, Variant, run_seeds};
 use broker_core::ids::NodeId;
 use sim::scenario::FaultKind;
 
@@ -69,7 +67,6 @@ pub(super) struct Evaluator<'a> {
     pub(super) deployment: &'a Deployment,
     pub(super) targets: &'a Targets,
     pub(super) failures: Vec<FaultClass>,
-    profiles: &'a [ClientProfile],
     effort: Effort,
     /// The steady deliveries of one node without CPU costs.
     expected_deliveries: f64,
@@ -93,13 +90,10 @@ impl Trial {
 }
 
 impl<'a> Evaluator<'a> {
-    pub(super) fn new(
-        SiteModel { deployment, targets, profiles }: &'a SiteModel,
-        effort: Effort,
-    ) -> Result<Self, String> {
+    pub(super) fn new(deployment: &'a Deployment, effort: Effort) -> Result<Self, String> {
+        let targets = &deployment.targets;
         let failures = targets.failures_with(deployment.trouble);
-        let mut evaluator =
-            Evaluator { deployment, targets, failures, profiles, effort, expected_deliveries: 0.0 };
+        let mut evaluator = Evaluator { deployment, targets, failures, effort, expected_deliveries: 0.0 };
         let variant = Variant::named("centralized")?;
         let layout = Layout::new(variant, deployment.nodes, deployment.apart_ms, Costs::default());
         let unlimited = Design { variant, layout, tuning: Tuning::default() };
@@ -186,7 +180,7 @@ impl<'a> Evaluator<'a> {
         let rotation = (faulty_site + offset + sites - self.first_subscriber() % sites) % sites;
         let seed = self.effort.first_seed.wrapping_add(offset);
         let arrangement = Arrangement::in_turn(&deployment, &layout, rotation as u32);
-        let mut experiment = scenario::build(&deployment, self.profiles, &layout, seed, arrangement);
+        let mut experiment = scenario::build(&deployment, &layout, seed, arrangement);
         let scenario = &mut experiment.scenario;
         for node in (1..=down).map(NodeId) {
             scenario.fault(READY_MS - 3_000, scenario.phases.safety_ms, FaultKind::Kill { node });

@@ -17,7 +17,7 @@ use crate::os::host_stats::HostStats;
 use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::ids::NodeId;
-use broker_core::internal::activity::{Activity, Diagnostics, Silence, TraceEntries};
+use broker_core::internal::activity::{Activity, Diagnostics, Silence};
 use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::backlog::SegmentFiles;
 use broker_core::time::Instant;
@@ -253,9 +253,7 @@ impl<S: Stream> Node<S> {
         if traces.is_empty() {
             return;
         }
-        let traced = Diagnostics::of(&mut *self.broker).map(Diagnostics::take_trace);
-        let traced = traced.unwrap_or_else(|| TraceEntries::from_batch(self.broker.take_traced()));
-        if traces.add(traced, clock::wall().as_millis(), now) {
+        if traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {
             self.broker.trace(traces.filters());
         }
     }

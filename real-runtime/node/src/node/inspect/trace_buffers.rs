@@ -2,9 +2,8 @@
 //! expires after a few seconds without a read.
 
 use super::request::RequestError;
-use broker_core::internal::activity::{TraceEntries, TraceEntry};
 use broker_core::time::{Duration, Instant};
-use broker_core::view::TraceFilter;
+use broker_core::view::{TraceBatch, TraceFilter, TracedPacket};
 use quorate_common::admin_types::node::{TimedPacket, TracePage};
 use std::collections::VecDeque;
 
@@ -32,7 +31,7 @@ struct Trace {
 struct BufferedPacket {
     number: u64,
     time_ms: u64,
-    packet: TraceEntry,
+    packet: TracedPacket,
 }
 
 impl Traces {
@@ -48,15 +47,14 @@ impl Traces {
 
     /// Appends packets to the matching traces and removes expired traces. Returns true if any trace
     /// expired.
-    pub(crate) fn add(&mut self, traced: TraceEntries, time_ms: u64, now: Instant) -> bool {
-        for entry in traced.entries {
-            let packet = &entry.packet;
+    pub(crate) fn add(&mut self, traced: TraceBatch, time_ms: u64, now: Instant) -> bool {
+        for packet in traced.packets {
             let topic = packet.message.as_ref().map(|message| &message.topic);
             for trace in self.0.iter_mut().filter(|trace| trace.filter.includes(&packet.client, topic)) {
                 trace.packets.push_back(BufferedPacket {
                     number: trace.next,
                     time_ms,
-                    packet: entry.clone(),
+                    packet: packet.clone(),
                 });
                 trace.next += 1;
             }
@@ -121,10 +119,10 @@ impl Traces {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, TraceEntries, TraceFilter, Traces};
+    use super::{Instant, TraceFilter, Traces};
     use broker_core::view::{Direction, TraceBatch, TracedPacket};
 
-    fn packets(count: usize) -> TraceEntries {
+    fn packets(count: usize) -> TraceBatch {
         let packet = TracedPacket {
             client: "a".into(),
             direction: Direction::In,
@@ -132,8 +130,9 @@ mod tests {
             id: None,
             reason: None,
             message: None,
+            detail: None,
         };
-        TraceEntries::from_batch(TraceBatch { packets: vec![packet; count], left_out: 0 })
+        TraceBatch { packets: vec![packet; count], left_out: 0 }
     }
 
     #[test]
@@ -148,7 +147,7 @@ mod tests {
         traces.add(packets(1_500), 8, at(3));
         let (page, _) = traces.read(&filter, 3, at(4)).expect("the trace exists");
         assert_eq!((page.dropped, page.packets.len()), (500, 1_000));
-        traces.add(TraceEntries { left_out: 9, ..packets(1) }, 8, at(4));
+        traces.add(TraceBatch { left_out: 9, ..packets(1) }, 8, at(4));
         let (page, _) = traces.read(&filter, 1_503, at(4)).expect("the trace exists");
         assert_eq!((page.dropped, page.packets.len()), (9, 1));
         assert!(

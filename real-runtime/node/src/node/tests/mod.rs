@@ -174,7 +174,7 @@ impl<S: crate::transport::Stream> Fixture<S> {
     }
 
     fn open(&self, stream: S) -> bool {
-        Node::open(&self.node, stream, "127.0.0.1:1".parse().expect("an address"))
+        Node::open(&self.node, stream, "127.0.0.1:1".parse().expect("an address"), None)
     }
 
     /// Runs the node until the inputs of the core satisfy `reached`.

@@ -100,7 +100,7 @@ impl Keys {
     /// Loads the certificates that `config` names. Empty if there is no `[tls]` section.
     ///
     /// # Errors
-    /// As [`KeyFiles::load`].
+    /// As [`KeyFiles::load_for`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
         Self::load_for(config, &Listeners::without_tables(config))
     }
@@ -270,15 +270,11 @@ impl Keys {
 }
 
 impl KeyFiles {
-    /// Reads the files that `config` names. Warns of a certificate that expires soon.
+    /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them. Warns of a
+    /// certificate that expires soon.
     ///
     /// # Errors
     /// If a certificate, key or CRL file is unusable.
-    pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        Self::load_for(config, &Listeners::without_tables(config))
-    }
-
-    /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them.
     #[doc(hidden)]
     pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
         Self::load_keeping(config, listeners, RevocationRecord::default())

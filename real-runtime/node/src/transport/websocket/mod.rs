@@ -46,16 +46,12 @@ pub struct WebSocketTransport<S> {
 }
 
 impl<S: Stream> WebSocketTransport<S> {
-    /// Performs the server side of the WebSocket upgrade, for a listener without authentication.
+    /// Performs the server side of the WebSocket upgrade. It allows the further origins that `security`
+    /// makes safe.
     ///
     /// # Errors
     /// If the upgrade fails or is refused.
-    pub async fn upgrade(stream: S, limits: &WebSocketLimits) -> Result<Self, UpgradeError> {
-        Self::upgrade_with(stream, limits, ConnectionSecurity::default(), ReadQuota::default()).await
-    }
-
-    /// Like [`WebSocketTransport::upgrade`], and allows the further origins that `security` makes safe.
-    pub(crate) async fn upgrade_with(
+    pub(crate) async fn upgrade(
         stream: S,
         limits: &WebSocketLimits,
         security: ConnectionSecurity,

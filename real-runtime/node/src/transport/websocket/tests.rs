@@ -1,12 +1,18 @@
 //! Tests the handshake and the framing over an in-memory stream.
 
 use super::frames::Decoder;
-use super::{WebSocketLimits, WebSocketTransport};
+use super::{ConnectionSecurity, ReadQuota, Stream, UpgradeError, WebSocketLimits, WebSocketTransport};
 use futures_util::FutureExt as _;
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 use tokio::runtime::Builder;
+
+/// Upgrades `stream` like a listener without authentication.
+async fn upgrade<S: Stream>(stream: S) -> Result<WebSocketTransport<S>, UpgradeError> {
+    let limits = WebSocketLimits::default();
+    WebSocketTransport::upgrade(stream, &limits, ConnectionSecurity::default(), ReadQuota::default()).await
+}
 
 /// Has the key of the example in RFC 6455.
 const REQUEST: &str = "GET /mqtt HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
@@ -36,7 +42,7 @@ fn exchange(request: &str, frames: &[u8]) -> (String, Vec<u8>, Vec<u8>) {
         client.write_all(&[request.as_bytes(), frames].concat()).await.expect("open");
         client.shutdown().await.expect("open");
         let (mut payload, mut response) = (Vec::new(), Vec::new());
-        if let Ok(mut server) = WebSocketTransport::upgrade(server, &WebSocketLimits::default()).await
+        if let Ok(mut server) = upgrade(server).await
             && server.read_to_end(&mut payload).await.is_ok()
         {
             server.shutdown().await.expect("open");
@@ -136,8 +142,7 @@ fn payload_is_passed_on_before_its_frame_ends() {
 fn client_that_reads_no_pongs_is_not_read() {
     let (mut client, server) = duplex(1_024);
     block_on(client.write_all(REQUEST.as_bytes())).expect("open");
-    let mut server =
-        block_on(WebSocketTransport::upgrade(server, &WebSocketLimits::default())).expect("valid");
+    let mut server = block_on(upgrade(server)).expect("valid");
     let is_blocked = (0..100).any(|_| {
         assert!(server.read(&mut [0; 1_024]).now_or_never().is_none());
         client.write_all(&frame(0x89, &[0; 125])).now_or_never().is_none()

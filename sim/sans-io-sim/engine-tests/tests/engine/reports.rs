@@ -170,8 +170,8 @@ fn a_line_that_is_logged_between_a_sync_and_a_panic_is_reported() {
 }
 
 #[test]
-fn a_failing_campaign_panics_with_its_released_payload() {
+fn a_failing_campaign_panics_with_the_name_of_the_invariant() {
     let campaign = campaign(&[Bug::WrongAnswer]).keep_going();
     let payload = catch_unwind(AssertUnwindSafe(|| campaign.run(40))).unwrap_err();
-    assert_eq!(payload.downcast_ref::<String>().unwrap(), "broken: it answers as a single node would");
+    assert_eq!(payload.downcast_ref::<String>().unwrap(), "violated: linearizability");
 }
