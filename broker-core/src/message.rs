@@ -74,7 +74,7 @@ impl Message {
     /// Copies the message out of the read buffer. Its strings and small payloads are slices of that
     /// buffer, and a stored message must not keep the whole buffer alive.
     #[must_use]
-    pub fn owned(mut self) -> Self {
+    pub(crate) fn owned(mut self) -> Self {
         self.make_owned();
         self
     }
@@ -107,13 +107,13 @@ impl Message {
     }
 
     /// Whether its expiry interval has passed.
-    pub fn is_expired(&self, now: WallTime) -> bool {
+    pub(crate) fn is_expired(&self, now: WallTime) -> bool {
         self.expires_at.is_some_and(|at| at <= now)
     }
 
     /// Returns the remaining expiry interval in seconds, rounded up and at least 1. An expired
     /// message is sent only as a retransmission, which then carries this minimum. \[MQTT-3.3.2-6\]
-    pub fn expiry_left_s(&self, now: WallTime) -> Option<u32> {
+    pub(crate) fn expiry_left_s(&self, now: WallTime) -> Option<u32> {
         let left = self.expires_at?.saturating_since(now).as_millis().div_ceil(1_000);
         Some(u32::try_from(left).unwrap_or(u32::MAX).max(1))
     }
@@ -196,19 +196,19 @@ pub(crate) fn remove_sites(properties: &mut Vec<(ByteString, ByteString)>) {
 }
 
 /// The time at which something with an expiry interval of `seconds`, received at `now`, expires.
-pub fn expires_at(now: WallTime, seconds: Option<u32>) -> Option<WallTime> {
+pub(crate) fn expires_at(now: WallTime, seconds: Option<u32>) -> Option<WallTime> {
     seconds.map(|seconds| now + Duration::from_secs(u64::from(seconds)))
 }
 
 /// Returns the client identifier of a peer node's session on this node, in a federation whose nodes
 /// forward to each other directly (a full mesh).
-pub fn name_of_node(node: NodeId) -> ByteString {
+pub(crate) fn name_of_node(node: NodeId) -> ByteString {
     ByteString::from(format!("{NODE_ID_PREFIX}node {node}"))
 }
 
 /// Returns the client identifier of a peer node's session for multi-hop forwarding, where received
 /// messages are forwarded on to other peers.
-pub fn name_of_edge(node: NodeId) -> ByteString {
+pub(crate) fn name_of_edge(node: NodeId) -> ByteString {
     ByteString::from(format!("{NODE_ID_PREFIX}edge {node}"))
 }
 

@@ -24,7 +24,7 @@ impl SimDisk {
     }
 
     /// The underlying disk of the engine.
-    pub fn medium(&self) -> &disk::Disk {
+    pub(crate) fn medium(&self) -> &disk::Disk {
         &self.medium
     }
 
@@ -75,7 +75,7 @@ impl SimDisk {
     }
 
     /// See [`disk::Disk::is_crashed`].
-    pub fn is_crashed(&self) -> bool {
+    pub(crate) fn is_crashed(&self) -> bool {
         self.medium.is_crashed()
     }
 }

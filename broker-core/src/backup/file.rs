@@ -187,7 +187,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// The identity and origin of the backup.
-    pub fn header(&self) -> &Header {
+    pub(crate) fn header(&self) -> &Header {
         &self.header
     }
 
@@ -197,7 +197,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// The number of bytes read so far.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.at.offset
     }
 
@@ -205,7 +205,7 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// If the backup is truncated or damaged.
-    pub fn next_records(&mut self) -> Result<Option<Vec<Record>>, BackupError> {
+    pub(crate) fn next_records(&mut self) -> Result<Option<Vec<Record>>, BackupError> {
         if self.warnings.is_some() {
             return Ok(None);
         }

@@ -19,19 +19,19 @@ pub struct LazyBox<T>(Option<Box<T>>);
 
 impl<T> LazyBox<T> {
     /// An empty box, without an allocation.
-    pub const fn empty() -> Self {
+    pub(crate) const fn empty() -> Self {
         LazyBox(None)
     }
 }
 
 impl<T: Empty> LazyBox<T> {
     /// Boxes `value`, always allocating.
-    pub fn new(value: T) -> Self {
+    pub(crate) fn new(value: T) -> Self {
         LazyBox(Some(Box::new(value)))
     }
 
     /// Boxes `value`, without allocating if it equals the empty value.
-    pub fn of(value: T) -> Self
+    pub(crate) fn of(value: T) -> Self
     where
         T: PartialEq,
     {
@@ -39,7 +39,7 @@ impl<T: Empty> LazyBox<T> {
     }
 
     /// Takes the value and frees the allocation, leaving the box empty.
-    pub fn take(&mut self) -> T {
+    pub(crate) fn take(&mut self) -> T {
         self.0.take().map_or_else(T::default, |value| *value)
     }
 }

@@ -13,6 +13,6 @@ pub fn own(text: &ByteString) -> ByteString {
 }
 
 /// Copies `bytes` into their own allocation if they are small. Large payloads stay shared.
-pub fn own_bytes(bytes: &Bytes) -> Bytes {
+pub(crate) fn own_bytes(bytes: &Bytes) -> Bytes {
     if bytes.len() <= COPY_BYTES_MAX { Bytes::copy_from_slice(bytes) } else { bytes.clone() }
 }

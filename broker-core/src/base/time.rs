@@ -122,13 +122,13 @@ impl ClockOffset {
     const STEP_MS: u64 = 100;
 
     /// The offset of a clock that reads `wall` at shard time `time`.
-    pub fn between(wall: WallTime, time: WallTime) -> Self {
+    pub(crate) fn between(wall: WallTime, time: WallTime) -> Self {
         let signed = |at: WallTime| i64::try_from(at.0).unwrap_or(i64::MAX);
         ClockOffset(signed(wall).saturating_sub(signed(time)))
     }
 
     /// The shard time at which the clock reads `wall`, assuming that it has not been stepped.
-    pub fn time(self, wall: WallTime) -> WallTime {
+    pub(crate) fn time(self, wall: WallTime) -> WallTime {
         let wall = i64::try_from(wall.0).unwrap_or(i64::MAX);
         WallTime(u64::try_from(wall.saturating_sub(self.0)).unwrap_or(0))
     }
@@ -140,12 +140,12 @@ impl ClockOffset {
 
     /// The shard time at node startup, including the downtime, given the last entry's time `last`
     /// and the clock reading `wall`. If the clock went backwards, the downtime counts as zero.
-    pub fn time_at_start(self, last: WallTime, wall: WallTime) -> WallTime {
+    pub(crate) fn time_at_start(self, last: WallTime, wall: WallTime) -> WallTime {
         last.max(self.time(wall))
     }
 
     /// Whether the change from the offset `before` is large enough to count as a clock step.
-    pub fn is_step_from(self, before: ClockOffset) -> bool {
+    pub(crate) fn is_step_from(self, before: ClockOffset) -> bool {
         self.0.abs_diff(before.0) >= Self::STEP_MS
     }
 }

@@ -12,12 +12,12 @@ pub struct Timers<K> {
 
 impl<K: Ord + Copy> Timers<K> {
     /// An empty set.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Timers { by_time: SharedMap::new(), by_kind: SharedMap::new() }
     }
 
     /// Sets the deadline of `kind`, replacing any previous one.
-    pub fn set(&mut self, kind: K, at: Instant) {
+    pub(crate) fn set(&mut self, kind: K, at: Instant) {
         match self.by_kind.get_mut(&kind) {
             // Fast path: some timers are set on every event-loop turn, usually to the same
             // deadline.
@@ -32,24 +32,24 @@ impl<K: Ord + Copy> Timers<K> {
     }
 
     /// Cancels the deadline of `kind`, if there is one.
-    pub fn clear(&mut self, kind: K) {
+    pub(crate) fn clear(&mut self, kind: K) {
         if let Some(old) = self.by_kind.remove(&kind) {
             self.by_time.remove(&(old, kind));
         }
     }
 
     /// The deadline of `kind`.
-    pub fn get(&self, kind: K) -> Option<Instant> {
+    pub(crate) fn get(&self, kind: K) -> Option<Instant> {
         self.by_kind.get(&kind).copied()
     }
 
     /// The earliest deadline and its key.
-    pub fn next(&self) -> Option<(Instant, K)> {
+    pub(crate) fn next(&self) -> Option<(Instant, K)> {
         self.by_time.first().map(|(next, ())| *next)
     }
 
     /// Removes the earliest deadline and returns its key, if it is due at `now`.
-    pub fn pop_due(&mut self, now: Instant) -> Option<K> {
+    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<K> {
         let (at, kind) = self.next()?;
         if at > now {
             return None;

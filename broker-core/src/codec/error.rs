@@ -18,7 +18,7 @@ pub struct DecodeError {
 
 impl DecodeError {
     /// Malformed Packet (0x81): the bytes cannot be parsed according to the specification.
-    pub const fn malformed(what: &'static str, why: &'static str) -> Self {
+    pub(crate) const fn malformed(what: &'static str, why: &'static str) -> Self {
         DecodeError { reason: ReasonCode::MalformedPacket, what, why }
     }
 

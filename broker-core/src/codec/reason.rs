@@ -172,7 +172,7 @@ impl ReasonCode {
 
     /// The return code of a 3.1.1 SUBACK: the granted QoS, or 0x80 for every failure.
     /// \[MQTT-3.9.3 of 3.1.1\]
-    pub const fn suback_v3(self) -> u8 {
+    pub(crate) const fn suback_v3(self) -> u8 {
         if self.is_error() { 0x80 } else { self.code() }
     }
 }

@@ -34,7 +34,7 @@ const INFLIGHT_QOS2_MAX_V3: u16 = 20;
 
 /// The limits negotiated with a client for outgoing traffic.
 #[derive(Clone, Copy, Debug)]
-pub struct ClientLimits {
+pub(crate) struct ClientLimits {
     /// The maximum number of unacknowledged QoS 1 and 2 messages to the client. \[MQTT-3.3.4-9\]
     pub receive_max: u16,
     /// The maximum number of outgoing topic aliases.
@@ -46,7 +46,7 @@ pub struct ClientLimits {
 
 /// A connected client.
 #[derive(Debug)]
-pub struct ConnectedClient {
+pub(crate) struct ConnectedClient {
     /// Its client identifier.
     pub client_id: ByteString,
     /// The user that the client has authenticated as.

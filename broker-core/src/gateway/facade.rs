@@ -20,7 +20,7 @@ use bytestring::ByteString;
 impl Gateway {
     /// Sets the time of the current event-loop turn: `now` is monotonic, and `wall` is the clock
     /// that expires sessions and messages.
-    pub fn set_time(&mut self, now: Instant, wall: WallTime) {
+    pub(crate) fn set_time(&mut self, now: Instant, wall: WallTime) {
         (self.shared.turn.now, self.shared.turn.wall) = (now, wall);
     }
 
@@ -30,59 +30,59 @@ impl Gateway {
     }
 
     /// Returns the monotonic time of the current event-loop turn.
-    pub fn now(&self) -> Instant {
+    pub(crate) fn now(&self) -> Instant {
         self.shared.turn.now
     }
 
     /// Returns the time of the current event-loop turn on the clock that expires sessions and
     /// messages.
-    pub fn wall(&self) -> WallTime {
+    pub(crate) fn wall(&self) -> WallTime {
         self.shared.turn.wall
     }
 
     /// Returns the timers of all connections and of the routing layer.
-    pub fn timers(&mut self) -> &mut Timers<TimerKind> {
+    pub(crate) fn timers(&mut self) -> &mut Timers<TimerKind> {
         &mut self.shared.turn.timers
     }
 
     /// The next deadline.
-    pub fn deadline(&self) -> Option<(Instant, TimerKind)> {
+    pub(crate) fn deadline(&self) -> Option<(Instant, TimerKind)> {
         self.shared.turn.timers.next()
     }
 
     /// Records an event of this node, and counts it.
-    pub fn event(&mut self, event: Event) {
+    pub(crate) fn event(&mut self, event: Event) {
         self.turn().event(event);
     }
 
     /// Emits an event without adding it to the metrics, because another node, or this node before a
     /// restart, has already counted it.
-    pub fn record(&mut self, event: Event) {
+    pub(crate) fn record(&mut self, event: Event) {
         self.turn().record(event);
     }
 
     /// Queues an output for the driver.
-    pub fn output(&mut self, output: Output) {
+    pub(crate) fn output(&mut self, output: Output) {
         self.turn().output(output);
     }
 
     /// Returns the number of connections, including those still in their handshake.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.conns.len()
     }
 
     /// Whether connection `id` exists in any state, including the handshake.
-    pub fn has(&self, id: ConnId) -> bool {
+    pub(crate) fn has(&self, id: ConnId) -> bool {
         self.conns.get(id).is_some()
     }
 
     /// Whether a connection exists and has completed its handshake.
-    pub fn is_open(&self, id: ConnId) -> bool {
+    pub(crate) fn is_open(&self, id: ConnId) -> bool {
         self.conns.connected(id).is_some()
     }
 
     /// Whether a connection is still waiting for its attach to commit.
-    pub fn is_attaching(&self, id: ConnId) -> bool {
+    pub(crate) fn is_attaching(&self, id: ConnId) -> bool {
         matches!(self.conns.state(id), Some(ConnState::Attaching(_)))
     }
 
@@ -106,22 +106,22 @@ impl Gateway {
     }
 
     /// Sets the policy that restricts which client identifiers each user may connect with.
-    pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
+    pub(crate) fn bind_client_ids(&mut self, client_ids: ClientIds) {
         self.admission.set_client_ids(client_ids);
     }
 
     /// Sets the authentication methods that clients may use.
-    pub fn offer_auth_methods(&mut self, methods: Vec<ByteString>) {
+    pub(crate) fn offer_auth_methods(&mut self, methods: Vec<ByteString>) {
         self.admission.set_auth_methods(methods);
     }
 
     /// Takes the authentication steps that clients have sent since the last call.
-    pub fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
+    pub(crate) fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
         std::mem::take(&mut self.shared.auth_requests)
     }
 
     /// Records that the client has authenticated as `user` before CONNECT, with a certificate.
-    pub fn prove_user(&mut self, id: ConnId, user: &str) {
+    pub(crate) fn prove_user(&mut self, id: ConnId, user: &str) {
         // A connection beyond the connection limit has already been closed.
         if let Some(conn) = self.conns.get_mut(id) {
             conn.auth.set_certificate_user(user);
@@ -129,18 +129,18 @@ impl Gateway {
     }
 
     /// Sets whether clients may subscribe to filters that are wider than their read permissions.
-    pub fn accept_wide_subscriptions(&mut self, accepted: bool) {
+    pub(crate) fn accept_wide_subscriptions(&mut self, accepted: bool) {
         self.shared.wide_subscriptions = accepted;
     }
 
     /// Returns the user that the client has authenticated as with a certificate, if any.
-    pub fn proven_user(&self, id: ConnId) -> Option<&str> {
+    pub(crate) fn proven_user(&self, id: ConnId) -> Option<&str> {
         self.conns.get(id)?.auth.certificate_user()
     }
 
     /// Whether a client hung up before CONNACK and left buffered packets that must still be
     /// processed.
-    pub fn has_hung_up(&self, id: ConnId) -> bool {
+    pub(crate) fn has_hung_up(&self, id: ConnId) -> bool {
         self.successors.has_hung_up(id)
     }
 
@@ -150,7 +150,7 @@ impl Gateway {
     }
 
     /// Returns the counters since the process started.
-    pub fn counters(&self) -> Counters {
+    pub(crate) fn counters(&self) -> Counters {
         self.shared.turn.stats.counters()
     }
 
@@ -160,17 +160,17 @@ impl Gateway {
     }
 
     /// Iterates over the topic filters of the connected clean sessions, one for each subscription.
-    pub fn clean_filters(&self) -> impl Iterator<Item = &TopicFilter> {
+    pub(crate) fn clean_filters(&self) -> impl Iterator<Item = &TopicFilter> {
         self.conns.clients().flat_map(|(_, connected)| connected.subscriptions.keys())
     }
 
     /// Lists the connected clients that match `query`, sorted by `order`.
-    pub fn clients_view(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
+    pub(crate) fn clients_view(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
         list_clients(&self.conns, self.shared.turn.now, query, order)
     }
 
     /// Replaces the set of trace filters. An empty set disables tracing.
-    pub fn trace(&mut self, filters: Vec<TraceFilter>) {
+    pub(crate) fn trace(&mut self, filters: Vec<TraceFilter>) {
         self.shared.tracer.set_filters(filters);
     }
 
@@ -180,17 +180,17 @@ impl Gateway {
     }
 
     /// Publishes the counters now, and then once every `period`.
-    pub fn report_every(&mut self, node: NodeId, period: Duration) {
+    pub(crate) fn report_every(&mut self, node: NodeId, period: Duration) {
         self.sys.start(node, period, &mut self.shared);
     }
 
     /// Whether the `$SYS` statistics are due to be published. Returns true once in each period.
-    pub fn take_report_due(&mut self) -> bool {
+    pub(crate) fn take_report_due(&mut self) -> bool {
         self.sys.take_due()
     }
 
     /// Builds the `$SYS/brokers/NODE` statistics, as one message for each value.
-    pub fn report(&self, totals: LeaderTotals) -> Vec<Message> {
+    pub(crate) fn report(&self, totals: LeaderTotals) -> Vec<Message> {
         self.sys.report(&self.conns, &self.shared, totals)
     }
 }

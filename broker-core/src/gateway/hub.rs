@@ -47,7 +47,7 @@ pub enum DeliveryPath {
 /// separately for each shard and [`DeliveryPath`], so that it does not match messages that were
 /// published before the shard recorded it.
 #[derive(Clone, Copy, Debug)]
-pub struct HubSubscription {
+pub(crate) struct HubSubscription {
     /// The subscription's options and identifier.
     pub subscription: Subscription,
     /// The shards that have recorded the subscription. The subscription matches messages that
@@ -61,13 +61,13 @@ pub struct HubSubscription {
 
 impl HubSubscription {
     /// Creates a subscription that matches no messages until it is activated for a shard.
-    pub fn new(subscription: Subscription) -> Self {
+    pub(crate) fn new(subscription: Subscription) -> Self {
         HubSubscription { subscription, passing: ShardSet::default(), queued: ShardSet::default() }
     }
 
     /// Activates the subscription for messages from `shard` that arrive by `path`. Returns false if
     /// it was already active.
-    pub fn activate(&mut self, shard: ShardId, path: DeliveryPath) -> bool {
+    pub(crate) fn activate(&mut self, shard: ShardId, path: DeliveryPath) -> bool {
         self.shards(path).insert(shard)
     }
 
@@ -88,17 +88,17 @@ impl HubSubscription {
 
 impl Hub {
     /// Creates an empty index.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Hub { routes: SubscriptionTrie::new() }
     }
 
     /// Adds or replaces a subscription.
-    pub fn subscribe(&mut self, conn: ConnId, filter: &TopicFilter, entry: HubSubscription) {
+    pub(crate) fn subscribe(&mut self, conn: ConnId, filter: &TopicFilter, entry: HubSubscription) {
         self.routes.insert(filter, conn, entry);
     }
 
     /// Removes a subscription.
-    pub fn unsubscribe(&mut self, conn: ConnId, filter: &TopicFilter) {
+    pub(crate) fn unsubscribe(&mut self, conn: ConnId, filter: &TopicFilter) {
         self.routes.remove(filter, &conn);
     }
 

@@ -81,7 +81,7 @@ pub struct Gateway {
 impl Gateway {
     /// Creates a gateway without connections. `id_ranges` divides the packet identifier space among
     /// the queues.
-    pub fn new(limits: Limits, id_ranges: PacketIdRanges, rng: Rng) -> Self {
+    pub(crate) fn new(limits: Limits, id_ranges: PacketIdRanges, rng: Rng) -> Self {
         Gateway {
             limits,
             shared: Shared::new(id_ranges),
@@ -96,7 +96,7 @@ impl Gateway {
     }
 
     /// Handles all expired timers. Returns true if the routing layer's timer has expired too.
-    pub fn wake(&mut self) -> bool {
+    pub(crate) fn wake(&mut self) -> bool {
         let mut expiry = false;
         while let Some(kind) = self.shared.turn.timers.pop_due(self.shared.turn.now) {
             match kind {
@@ -117,7 +117,7 @@ impl Gateway {
 
     /// Extends keep-alive and connect timeouts after the process was suspended for `time`, so that
     /// the suspension does not count as client inactivity.
-    pub fn on_suspended(&mut self, time: Duration) {
+    pub(crate) fn on_suspended(&mut self, time: Duration) {
         self.shared.turn.on_resumed();
         for (id, conn) in self.conns.iter_mut() {
             if let ConnState::Open(connected) = &mut conn.state {
@@ -138,14 +138,14 @@ impl Gateway {
     }
 
     /// Records that a client has reached a limit.
-    pub fn limit_reached(&mut self, limit: &'static str, id: ConnId) {
+    pub(crate) fn limit_reached(&mut self, limit: &'static str, id: ConnId) {
         let client_id = self.conns.get(id).and_then(Conn::client_id).cloned();
         self.event(Event::LimitReached { limit, client_id });
     }
 
     /// Flushes the bytes buffered for each connection in this event-loop turn, and moves all
     /// outputs to `out`.
-    pub fn drain(&mut self, out: &mut Vec<Output>) {
+    pub(crate) fn drain(&mut self, out: &mut Vec<Output>) {
         let mut dirty = std::mem::take(&mut self.shared.dirty);
         for id in dirty.drain(..) {
             self.client(id).iter_mut().for_each(Client::flush);

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 impl Gateway {
     /// Lists the authenticated clients, excluding peer nodes and bridges, which have no permissions to update.
-    pub fn connected(&self) -> Vec<Connected> {
+    pub(crate) fn connected(&self) -> Vec<Connected> {
         let clients = self.conns.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
             let user = match &conn.state {
                 ConnState::Open(connected) | ConnState::Frozen(connected) => connected.user_name().cloned(),
@@ -41,7 +41,7 @@ impl Gateway {
     /// Replaces a client's permissions; `None` closes its connection. Its subscriptions remain, and
     /// messages that it may no longer read are locked or skipped at delivery. A client that loses the right to a
     /// recorded filter is disconnected, because MQTT has no other way to tell it.
-    pub fn set_permissions(&mut self, id: ConnId, permissions: Option<Arc<Permissions>>) {
+    pub(crate) fn set_permissions(&mut self, id: ConnId, permissions: Option<Arc<Permissions>>) {
         let Some(permissions) = permissions else {
             self.close(id, ReasonCode::NotAuthorized, "the client's authorization to connect was revoked");
             return;

@@ -15,7 +15,12 @@ pub struct Incoming {
 impl Incoming {
     /// Maps `alias` to `topic`, or removes the mapping if `topic` is `None`. Fails if `alias` is
     /// above `max`. \[MQTT-3.3.2-9\]
-    pub fn set(&mut self, alias: NonZeroU16, topic: Option<TopicName>, max: u16) -> Result<(), OutOfRange> {
+    pub(crate) fn set(
+        &mut self,
+        alias: NonZeroU16,
+        topic: Option<TopicName>,
+        max: u16,
+    ) -> Result<(), OutOfRange> {
         let index = slot(alias, max)?;
         if self.topics.len() <= index {
             self.topics.resize(index + 1, None);
@@ -25,7 +30,7 @@ impl Incoming {
     }
 
     /// Returns the topic that `alias` maps to, if any. Fails if `alias` is above `max`.
-    pub fn get(&self, alias: NonZeroU16, max: u16) -> Result<Option<&TopicName>, OutOfRange> {
+    pub(crate) fn get(&self, alias: NonZeroU16, max: u16) -> Result<Option<&TopicName>, OutOfRange> {
         let index = slot(alias, max)?;
         Ok(self.topics.get(index).and_then(Option::as_ref))
     }
@@ -37,7 +42,7 @@ fn slot(alias: NonZeroU16, max: u16) -> Result<usize, OutOfRange> {
 
 /// The alias exceeds the Topic Alias Maximum announced in CONNACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutOfRange;
+pub(crate) struct OutOfRange;
 
 impl Empty for Incoming {
     const NOTHING: &'static Self = &Incoming { topics: Vec::new() };
@@ -57,7 +62,7 @@ impl Empty for Outgoing {
 
 /// How to encode the topic of an outgoing PUBLISH.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TopicEncoding {
+pub(crate) enum TopicEncoding {
     /// Send the topic name only.
     Plain,
     /// Send the topic name and establish this alias.
@@ -68,12 +73,12 @@ pub enum TopicEncoding {
 
 impl Outgoing {
     /// Creates an empty table for at most `max` aliases.
-    pub fn new(max: u16) -> Self {
+    pub(crate) fn new(max: u16) -> Self {
         Outgoing { max, topics: BTreeMap::new() }
     }
 
     /// Chooses how to encode `topic`. A new alias is recorded only by [`Outgoing::introduce`].
-    pub fn name(&self, topic: &TopicName) -> TopicEncoding {
+    pub(crate) fn name(&self, topic: &TopicName) -> TopicEncoding {
         if self.max == 0 {
             return TopicEncoding::Plain;
         }
@@ -86,7 +91,7 @@ impl Outgoing {
 
     /// Records the alias that [`Outgoing::name`] proposed, once the PUBLISH that establishes it is
     /// being sent.
-    pub fn introduce(&mut self, topic: &TopicName, alias: NonZeroU16) {
+    pub(crate) fn introduce(&mut self, topic: &TopicName, alias: NonZeroU16) {
         self.topics.insert(topic.owned(), alias);
     }
 }

@@ -22,7 +22,7 @@ impl Introduction {
     ///
     /// # Errors
     /// If the member's data directory has been replaced or rolled back.
-    pub fn follows(&self, known: &Introduction) -> Result<(), IdentityMismatch> {
+    pub(crate) fn follows(&self, known: &Introduction) -> Result<(), IdentityMismatch> {
         if self == known {
             Ok(())
         } else if self.folder != known.folder {
@@ -49,12 +49,12 @@ pub struct FeatureLevels {
 
 impl FeatureLevels {
     /// The levels of a binary that supports level 1 to `newest`, in a cluster at level `used`.
-    pub fn of(newest: FeatureLevel, used: FeatureLevel) -> Self {
+    pub(crate) fn of(newest: FeatureLevel, used: FeatureLevel) -> Self {
         FeatureLevels { oldest: FeatureLevel::FIRST, newest, used }
     }
 
     /// Whether `level` is among the supported feature levels.
-    pub fn include(&self, level: FeatureLevel) -> bool {
+    pub(crate) fn include(&self, level: FeatureLevel) -> bool {
         (self.oldest..=self.newest).contains(&level)
     }
 }

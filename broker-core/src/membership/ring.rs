@@ -35,13 +35,6 @@ pub struct RingParams {
     pub domain: String,
 }
 
-impl RingParams {
-    /// The defaults for `node`: its own ring positions, the default weight, and no failure domain.
-    pub fn plain(node: NodeId) -> Self {
-        RingParams { seat: node, weight: Weight::default(), domain: String::new() }
-    }
-}
-
 /// A consistent-hash ring with the virtual nodes of a cluster's members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ring {
@@ -52,7 +45,7 @@ pub struct Ring {
 impl Ring {
     /// Builds the ring of these members. Their order does not matter, except that the last entry
     /// wins if a node is listed twice.
-    pub fn new(members: impl IntoIterator<Item = (NodeId, RingParams)>) -> Self {
+    pub(crate) fn new(members: impl IntoIterator<Item = (NodeId, RingParams)>) -> Self {
         let params: BTreeMap<NodeId, RingParams> = members.into_iter().collect_btree();
         let mut points: Vec<(u64, NodeId)> =
             params.iter().flat_map(|(node, node_params)| points_of(*node, node_params)).collect();
@@ -62,7 +55,7 @@ impl Ring {
     }
 
     /// The nodes with a nonzero weight, in ascending order.
-    pub fn nodes(&self) -> impl Iterator<Item = (NodeId, &RingParams)> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = (NodeId, &RingParams)> {
         self.params.iter().filter(|(_, params)| params.weight.0 > 0).map(|(node, params)| (*node, params))
     }
 
@@ -120,7 +113,8 @@ mod tests {
 
     #[test]
     fn walk_visits_every_node_once() {
-        let ring = Ring::new([3, 1, 2].map(|node| (NodeId(node), RingParams::plain(NodeId(node)))));
+        let params = |seat| RingParams { seat, weight: Weight::default(), domain: String::new() };
+        let ring = Ring::new([3, 1, 2].map(|node| (NodeId(node), params(NodeId(node)))));
         for position in [0, 1, u64::MAX / 2, u64::MAX] {
             let mut visited: Vec<NodeId> = ring.walk(position);
             visited.sort_unstable();

@@ -23,7 +23,7 @@ pub enum FilterShards {
 
 impl FilterShards {
     /// Whether the filter can match in `shard`.
-    pub fn contains(self, shard: ShardId) -> bool {
+    pub(crate) fn contains(self, shard: ShardId) -> bool {
         match self {
             FilterShards::One(only) => only == shard,
             FilterShards::All => true,

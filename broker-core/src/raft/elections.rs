@@ -43,7 +43,7 @@ impl RaftGroup {
 
     /// Fast path for ticks at a follower with a live leader: only advances the election timer. If
     /// this returns false, the caller must call [`RaftGroup::tick_in_step`] instead.
-    pub fn try_fast_tick(&mut self, ticks: u32) -> bool {
+    pub(crate) fn try_fast_tick(&mut self, ticks: u32) -> bool {
         let is_quiet = !self.has_lost_leader && self.delayed_ticks == 0 && !self.is_installing();
         let raft = &mut self.raw.raft;
         let elapsed = raft.election_elapsed + ticks as usize;
@@ -61,7 +61,7 @@ impl RaftGroup {
     /// has every entry, and knows that all are committed. Returns false if the leader has anything
     /// new to send, and once a second for the quorum check. The caller must then call
     /// [`RaftGroup::tick_in_step`].
-    pub fn try_coalesce_heartbeat(&mut self, linked: &[NodeId]) -> bool {
+    pub(crate) fn try_coalesce_heartbeat(&mut self, linked: &[NodeId]) -> bool {
         if !self.is_leader() {
             return false;
         }
@@ -84,14 +84,14 @@ impl RaftGroup {
     }
 
     /// All other replicas that the leader tracks, including learners.
-    pub fn followers(&self) -> impl Iterator<Item = NodeId> {
+    pub(crate) fn followers(&self) -> impl Iterator<Item = NodeId> {
         let known = self.raw.raft.prs().iter().filter_map(|(id, _)| node_of(*id));
         known.filter(|known| *known != self.node())
     }
 
     /// Handles a coalesced heartbeat from `leader`: resets the election timer if that is the
     /// current leader.
-    pub fn on_coalesced_heartbeat(&mut self, leader: NodeId) {
+    pub(crate) fn on_coalesced_heartbeat(&mut self, leader: NodeId) {
         // The frame has no term, so only the leader that raft-rs has accepted may postpone an election.
         if matches!(self.role(), Role::Follower { leader: Some(known), .. } if known == leader) {
             self.raw.raft.election_elapsed = 0;
@@ -101,7 +101,7 @@ impl RaftGroup {
     /// Advances the Raft timers in step with the other groups on this node. A non-leader advances
     /// by `ticks`. A leader advances only when `beats` is true (every second tick), by a whole
     /// heartbeat interval, so that all leaders on the node send their heartbeats together.
-    pub fn tick_in_step(&mut self, ticks: u32, beats: bool) {
+    pub(crate) fn tick_in_step(&mut self, ticks: u32, beats: bool) {
         let ticks = if !self.is_leader() {
             ticks as usize
         } else if beats {

@@ -182,7 +182,7 @@ impl RaftGroup {
 
     /// From now on, accepts only entries and snapshots that `reader` can apply. The replica's
     /// existing state must already pass that check.
-    pub fn set_reader(&mut self, reader: Reader) {
+    pub(crate) fn set_reader(&mut self, reader: Reader) {
         self.reader = Some(reader);
     }
 
@@ -198,7 +198,7 @@ impl RaftGroup {
     }
 
     /// The current term of this replica.
-    pub fn term(&self) -> Term {
+    pub(crate) fn term(&self) -> Term {
         Term(self.raw.raft.term)
     }
 
@@ -226,7 +226,7 @@ impl RaftGroup {
     }
 
     /// The last index in this replica's log.
-    pub fn last(&self) -> Index {
+    pub(crate) fn last(&self) -> Index {
         Index(self.raw.raft.raft_log.last_index())
     }
 
@@ -416,7 +416,7 @@ impl RaftGroup {
 
     /// Takes the first and last index of each batch of entries appended since the last call. A
     /// batch overwrites any existing entries from its first index on.
-    pub fn take_appended(&mut self) -> Vec<(Index, Index)> {
+    pub(crate) fn take_appended(&mut self) -> Vec<(Index, Index)> {
         std::mem::take(&mut self.appended)
     }
 
@@ -463,14 +463,14 @@ impl RaftGroup {
 
     /// Begins a snapshot at the current applied index and returns its base, to be passed to
     /// [`RaftGroup::provide_snapshot_at`]. Until then, later entries are not compacted.
-    pub fn begin_snapshot(&mut self) -> SnapshotMeta {
+    pub(crate) fn begin_snapshot(&mut self) -> SnapshotMeta {
         self.raw.mut_store().retain_entries_after(self.applied);
         self.raw.store().base_at(self.applied)
     }
 
     /// Supplies the snapshot taken at `base` for lagging followers. Ignored if this replica is no
     /// longer the leader.
-    pub fn provide_snapshot_at(&mut self, base: SnapshotMeta, chunks: &[Bytes]) {
+    pub(crate) fn provide_snapshot_at(&mut self, base: SnapshotMeta, chunks: &[Bytes]) {
         if !self.is_leader() {
             return;
         }
@@ -620,7 +620,7 @@ impl RaftGroup {
 
     /// Whether the group can accept new requests: the disk is not full, and uncommitted data is at
     /// most half of its limit.
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         !self.is_full() && self.uncommitted_bytes() as u64 <= self.setup.limits.uncommitted_bytes_max / 2
     }
 

@@ -21,7 +21,7 @@ impl RaftGroup {
     /// Compacts the in-memory log and shrinks its buffers. Call this periodically as entries are
     /// applied. `snapshot_bytes` is the estimated size of a snapshot, which can be sent to a
     /// follower instead of entries.
-    pub fn compact_log(&mut self, snapshot_bytes: u64) {
+    pub(crate) fn compact_log(&mut self, snapshot_bytes: u64) {
         let (applied, oldest_needed) = (self.applied(), self.oldest_needed());
         self.raw.mut_store().compact_log(applied, snapshot_bytes, oldest_needed);
         if buggify!(EarlyCompaction) {

@@ -14,12 +14,12 @@ pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl RaftGroup {
     /// The membership as of the applied index.
-    pub fn members(&self) -> &Configuration {
+    pub(crate) fn members(&self) -> &Configuration {
         self.raw.store().members()
     }
 
     /// The replication lag of each member, in entries. Only meaningful on the leader.
-    pub fn replication_lag(&self) -> BTreeMap<NodeId, u64> {
+    pub(crate) fn replication_lag(&self) -> BTreeMap<NodeId, u64> {
         let last = self.last().0;
         let progress = self.raw.raft.prs().iter();
         let behind = progress
@@ -89,27 +89,27 @@ impl RaftGroup {
     }
 
     /// The target of the leadership transfer in progress, if any.
-    pub fn transfer_target(&self) -> Option<NodeId> {
+    pub(crate) fn transfer_target(&self) -> Option<NodeId> {
         self.raw.raft.lead_transferee.and_then(node_of).or_else(|| self.pending_transfer())
     }
 
     /// Whether this replica is the leader and could transfer leadership to `to` now: `to` is a
     /// caught-up voter, and no configuration change is pending. The last condition is needed
     /// because raft-rs does not let a replica with an unapplied change campaign.
-    pub fn can_transfer_to(&self, to: NodeId) -> bool {
+    pub(crate) fn can_transfer_to(&self, to: NodeId) -> bool {
         let votes = to != self.node() && self.members().voters.contains(&to);
         votes && !self.raw.raft.has_pending_conf() && self.is_caught_up(to)
     }
 
     /// Makes this replica decline all future leadership transfers, because its node is shutting
     /// down.
-    pub fn decline_to_lead(&mut self) {
+    pub(crate) fn decline_to_lead(&mut self) {
         self.declines_leadership = true;
     }
 
     /// Sets whether this replica delays campaigning and declines leadership transfers, so that
     /// another replica becomes the leader. Used while its node has a full or stalled disk.
-    pub fn set_avoids_leadership(&mut self, avoids_leadership: bool) {
+    pub(crate) fn set_avoids_leadership(&mut self, avoids_leadership: bool) {
         (self.avoids_leadership, self.delayed_ticks) = (avoids_leadership, 0);
     }
 
@@ -122,7 +122,7 @@ impl RaftGroup {
 
     /// Whether `peer` is responsive and at or close to the commit index. False if this replica is
     /// not the leader.
-    pub fn is_caught_up(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_caught_up(&self, peer: NodeId) -> bool {
         let progress = self.raw.raft.prs().get(raft_id(peer)).filter(|_| self.is_leader());
         // Also require a replicated entry, because raft-rs sets `recent_active` on a newly added
         // member that has not responded yet.
@@ -143,7 +143,7 @@ impl RaftGroup {
     ///
     /// The same members in an earlier epoch do not count: this leader may be deposed, and the group may have
     /// changed since.
-    pub fn is_at(&self, wanted: &[NodeId], epoch: u64) -> bool {
+    pub(crate) fn is_at(&self, wanted: &[NodeId], epoch: u64) -> bool {
         let is_durable = || !self.unsynced.iter().any(|step| step.reconfigures);
         self.members().epoch == epoch && self.is_leader() && self.members().is_exactly(wanted) && is_durable()
     }

@@ -67,7 +67,7 @@ impl Reader {
     ///
     /// # Errors
     /// If the entry is malformed, or its version or feature level is unsupported.
-    pub fn check_entry(&self, entry: &LogEntry) -> Result<(), FormatError> {
+    pub(crate) fn check_entry(&self, entry: &LogEntry) -> Result<(), FormatError> {
         match entry.kind {
             EntryKind::Members => Reconfigure::decode(&entry.data).map(drop),
             // The no-op entry of a new leader.
@@ -80,7 +80,7 @@ impl Reader {
     ///
     /// # Errors
     /// If any of them is malformed, or has an unsupported version or feature level.
-    pub fn check(&self, replica: &Replica) -> Result<(), FormatError> {
+    pub(crate) fn check(&self, replica: &Replica) -> Result<(), FormatError> {
         if !replica.machine.is_empty() {
             (self.machine)(self.program, &replica.machine)?;
         }

@@ -209,7 +209,7 @@ impl RaftGroup {
 
     /// Takes the ID of the node that sent the most recent snapshot. `None` if the snapshot was
     /// loaded from disk, or if an earlier call took the ID.
-    pub fn take_sender(&mut self) -> Option<NodeId> {
+    pub(crate) fn take_sender(&mut self) -> Option<NodeId> {
         self.sender.take()
     }
 

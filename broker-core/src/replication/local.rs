@@ -60,7 +60,7 @@ pub fn decode(record: &Record) -> Result<Entry, RecordError> {
 ///
 /// # Errors
 /// If the record has an unsupported version or is malformed.
-pub fn decode_as(max_level: FeatureLevel, record: &Record) -> Result<Entry, RecordError> {
+pub(crate) fn decode_as(max_level: FeatureLevel, record: &Record) -> Result<Entry, RecordError> {
     let entry = match record.body.first() {
         Some(&version) if !VERSIONS.is_readable_by(max_level, version) => Err(Some(version)),
         _ => decode_entry(&record.body),
@@ -107,7 +107,7 @@ pub(crate) fn decode_checked(max_level: FeatureLevel, bytes: &[u8]) -> Result<En
 }
 
 /// Encodes an entry for storage and replication.
-pub fn encode_entry(entry: &Entry) -> Bytes {
+pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
     format::encode(VERSIONS.of(entry.op.level()), entry)
 }
 
@@ -128,7 +128,7 @@ struct Proposal<T> {
 
 /// A committed proposal, ready to be applied and acknowledged.
 #[derive(Debug)]
-pub struct LocalCommit<T> {
+pub(crate) struct LocalCommit<T> {
     /// The entry to apply; `None` for a proposal that only waited for earlier entries.
     pub entry: Option<Entry>,
     /// The context that the proposer attached to the proposal.
@@ -206,7 +206,7 @@ impl<T> LocalGroup<T> {
     }
 
     /// Whether all proposals have been applied.
-    pub fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.queue.is_empty()
     }
 
@@ -216,7 +216,7 @@ impl<T> LocalGroup<T> {
     ///
     /// # Panics
     /// If an earlier proposal has not been applied yet: see [`LocalGroup::is_settled`].
-    pub fn propose_lazy(&mut self, entry: Entry, ticket: T) {
+    pub(crate) fn propose_lazy(&mut self, entry: Entry, ticket: T) {
         assert!(self.is_settled(), "a lazy commit must not overtake an unapplied proposal");
         self.propose(entry, ticket, false);
         self.queue.back_mut().expect("the proposal was just queued").at_once = true;
@@ -224,7 +224,7 @@ impl<T> LocalGroup<T> {
 
     /// Queues a barrier: a proposal without an entry that commits once all earlier proposals have
     /// committed. With sync durability, their fsync may then no longer be deferred.
-    pub fn propose_barrier(&mut self, ticket: T) {
+    pub(crate) fn propose_barrier(&mut self, ticket: T) {
         if self.durability == Durability::Sync {
             self.waited_for = self.last;
         }
@@ -233,7 +233,7 @@ impl<T> LocalGroup<T> {
 
     /// Whether a proposal is waiting for a record that was already submitted with a deferred fsync.
     /// The caller must then propose an entry with `urgent` set, to trigger an immediate fsync.
-    pub fn needs_urgent_sync(&self) -> bool {
+    pub(crate) fn needs_urgent_sync(&self) -> bool {
         self.unwritten.is_empty() && self.is_urgent()
     }
 
@@ -276,18 +276,18 @@ impl<T> LocalGroup<T> {
     }
 
     /// The LSN of the last proposed entry.
-    pub fn proposed(&self) -> Lsn {
+    pub(crate) fn proposed(&self) -> Lsn {
         self.last
     }
 
     /// Returns the `Committed` token that permits sending a reply, without waiting. Use it only for
     /// a reply that needs no log entry and need not follow any pending entry.
-    pub fn at_once(&self) -> Committed {
+    pub(crate) fn at_once(&self) -> Committed {
         Committed(())
     }
 
     /// Takes the next committed proposal. The caller must apply its entry.
-    pub fn next_commit(&mut self) -> Option<LocalCommit<T>> {
+    pub(crate) fn next_commit(&mut self) -> Option<LocalCommit<T>> {
         let committed = match self.durability {
             Durability::Sync => self.durable,
             Durability::Async => self.last,
@@ -316,7 +316,7 @@ impl<T> LocalGroup<T> {
     }
 
     /// Notes that `write` and all earlier writes are synced.
-    pub fn persisted(&mut self, write: WriteId) {
+    pub(crate) fn persisted(&mut self, write: WriteId) {
         while let Some((_, last, at)) = self.writes.pop_front_if(|(id, ..)| *id <= write) {
             (self.durable, self.durable_since) = (last, at);
         }
@@ -324,27 +324,27 @@ impl<T> LocalGroup<T> {
 
     /// The time from which a disk stall is measured: when the most recently synced write was
     /// submitted. `None` if no write is waiting for fsync.
-    pub fn stalled_since(&self) -> Option<Instant> {
+    pub(crate) fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
     }
 
     /// The LSN of the last record whose entry was returned to the caller to be applied.
-    pub fn applied(&self) -> Lsn {
+    pub(crate) fn applied(&self) -> Lsn {
         self.applied
     }
 
     /// Bytes of records proposed since the last call of [`LocalGroup::reset_log_bytes`].
-    pub fn log_bytes(&self) -> u64 {
+    pub(crate) fn log_bytes(&self) -> u64 {
         self.log_bytes
     }
 
     /// Bytes of records proposed since the last call of [`LocalGroup::take_write`].
-    pub fn unwritten_bytes(&self) -> u64 {
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
         self.unwritten_bytes
     }
 
     /// Resets the log size counter after a snapshot.
-    pub fn reset_log_bytes(&mut self) {
+    pub(crate) fn reset_log_bytes(&mut self) {
         self.log_bytes = 0;
     }
 

@@ -47,22 +47,22 @@ pub enum ResponseKind {
 
 impl Receipt {
     /// Creates a receipt for a response on `conn`.
-    pub fn new(conn: ConnId, kind: ResponseKind) -> Self {
+    pub(crate) fn new(conn: ConnId, kind: ResponseKind) -> Self {
         Receipt { conn, kind, since: None }
     }
 
     /// Creates a receipt for a response on `conn`, whose latency is measured from `now`.
-    pub fn asked_at(conn: ConnId, kind: ResponseKind, now: Instant) -> Self {
+    pub(crate) fn asked_at(conn: ConnId, kind: ResponseKind, now: Instant) -> Self {
         Receipt { conn, kind, since: Some(now) }
     }
 
     /// When the request arrived, if its response latency is measured.
-    pub fn since(&self) -> Option<Instant> {
+    pub(crate) fn since(&self) -> Option<Instant> {
         self.since
     }
 
     /// The connection on which to respond.
-    pub fn conn(&self) -> ConnId {
+    pub(crate) fn conn(&self) -> ConnId {
         self.conn
     }
 
@@ -81,7 +81,7 @@ impl Receipt {
 
     /// Consumes the receipt and returns the response to send. `_proof` shows that the effect of the
     /// client's request is committed.
-    pub fn spend(self, _proof: Committed) -> ResponseKind {
+    pub(crate) fn spend(self, _proof: Committed) -> ResponseKind {
         self.kind
     }
 }

@@ -95,7 +95,7 @@ pub struct Replica {
 
 impl Replica {
     /// Creates a replica from a snapshot, with no entries after it.
-    pub fn at(base: SnapshotMeta, machine: Vec<Bytes>) -> Self {
+    pub(crate) fn at(base: SnapshotMeta, machine: Vec<Bytes>) -> Self {
         let hard = HardState { term: base.term, vote: None, commit: base.index };
         Replica { hard, base, machine, entries: Vec::new() }
     }

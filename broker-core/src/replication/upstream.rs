@@ -49,12 +49,12 @@ pub struct Request<'a, O> {
 
 impl<O, T> Upstream<O, T> {
     /// Creates an empty stream with no known leader.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Upstream { leader: None, term: 0, next: 1, unanswered: VecDeque::new(), sent: 1, never_sent: 1 }
     }
 
     /// Queues a request and returns its sequence number.
-    pub fn request(&mut self, op: O, ticket: T) -> Sequence {
+    pub(crate) fn request(&mut self, op: O, ticket: T) -> Sequence {
         let sequence = self.next;
         self.next += 1;
         self.unanswered.push_back(Unanswered { sequence, op, ticket: Some(ticket) });
@@ -62,31 +62,31 @@ impl<O, T> Upstream<O, T> {
     }
 
     /// The shard's leader, if known.
-    pub fn leader(&self) -> Option<NodeId> {
+    pub(crate) fn leader(&self) -> Option<NodeId> {
         self.leader
     }
 
     /// The shard's leader, if known, and the latest term known to have had a leader.
-    pub fn leadership(&self) -> (Option<NodeId>, u64) {
+    pub(crate) fn leadership(&self) -> (Option<NodeId>, u64) {
         (self.leader, self.term)
     }
 
     /// Returns the `Committed` token that permits replying to a client, without waiting. Use it
     /// only for a reply that needs no request to the shard and need not follow any outstanding
     /// request.
-    pub fn at_once(&self) -> Committed {
+    pub(crate) fn at_once(&self) -> Committed {
         Committed(())
     }
 
     /// Marks the requests from number `sequence` on for resending. Call this when `sequence` is the
     /// next request that the shard has yet to apply.
-    pub fn resend_from(&mut self, sequence: Sequence) {
+    pub(crate) fn resend_from(&mut self, sequence: Sequence) {
         self.sent = self.sent.min(sequence);
     }
 
     /// Records that `node` leads the shard in `term`. Returns true if this is new information, in
     /// which case all unanswered requests are marked for sending.
-    pub fn on_leader(&mut self, node: NodeId, term: u64) -> bool {
+    pub(crate) fn on_leader(&mut self, node: NodeId, term: u64) -> bool {
         if term < self.term || (term == self.term && self.leader == Some(node)) {
             return false;
         }
@@ -97,7 +97,7 @@ impl<O, T> Upstream<O, T> {
 
     /// Handles the loss of the link to `node`. If `node` is the leader, sending pauses until a
     /// leader is announced again.
-    pub fn on_link_down(&mut self, node: NodeId) {
+    pub(crate) fn on_link_down(&mut self, node: NodeId) {
         // Requests in flight are lost. The next announcement must resend them, even in the same term.
         if self.leader == Some(node) {
             self.leader = None;
@@ -106,13 +106,13 @@ impl<O, T> Upstream<O, T> {
 
     /// Whether there may be requests that have not been sent to the leader. False while no leader
     /// is known.
-    pub fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         self.leader.is_some() && self.sent < self.next
     }
 
     /// Returns the requests not yet sent to the leader, in order, and marks them as sent. Empty
     /// while no leader is known.
-    pub fn unsent(&mut self) -> impl Iterator<Item = Request<'_, O>> {
+    pub(crate) fn unsent(&mut self) -> impl Iterator<Item = Request<'_, O>> {
         let known = self.leader.is_some();
         let answered = self.answered();
         let from = if known { self.sent } else { Sequence::MAX };
@@ -127,7 +127,7 @@ impl<O, T> Upstream<O, T> {
 
     /// Completes a request and returns the context that was passed to [`Upstream::request`], with a
     /// proof of commit. `None` if the response is a duplicate or the request is unknown.
-    pub fn on_answer(&mut self, sequence: Sequence) -> Option<(T, Committed)> {
+    pub(crate) fn on_answer(&mut self, sequence: Sequence) -> Option<(T, Committed)> {
         let first = self.unanswered.front()?.sequence;
         let index = usize::try_from(sequence.checked_sub(first)?).ok()?;
         let ticket = self.unanswered.get_mut(index)?.ticket.take()?;
@@ -136,7 +136,7 @@ impl<O, T> Upstream<O, T> {
     }
 
     /// The caller's context for each unanswered request, as passed to `request`.
-    pub fn tickets(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn tickets(&self) -> impl Iterator<Item = &T> {
         self.unanswered.iter().filter_map(|one| one.ticket.as_ref())
     }
 
@@ -147,12 +147,12 @@ impl<O, T> Upstream<O, T> {
     }
 
     /// The sequence number below which all requests have been answered.
-    pub fn answered(&self) -> Sequence {
+    pub(crate) fn answered(&self) -> Sequence {
         self.unanswered.front().map_or(self.next, |one| one.sequence)
     }
 
     /// Closes the stream and returns the caller's context for each unanswered request, in order.
-    pub fn abandon(self) -> impl Iterator<Item = T> {
+    pub(crate) fn abandon(self) -> impl Iterator<Item = T> {
         self.unanswered.into_iter().filter_map(|one| one.ticket)
     }
 

@@ -89,7 +89,7 @@ impl Queue {
     }
 
     /// The sent mark: messages below this position may have been sent.
-    pub fn sent(&self) -> Position {
+    pub(crate) fn sent(&self) -> Position {
         self.sent
     }
 
@@ -110,7 +110,7 @@ impl Queue {
     }
 
     /// All slots with their positions.
-    pub fn iter(&self) -> impl Iterator<Item = (Position, &Slot)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Position, &Slot)> {
         (self.base.0..).map(Position).zip(self.slots.iter())
     }
 

@@ -32,7 +32,7 @@ impl ShardSet {
 
     /// The union of the two sets.
     #[must_use]
-    pub fn union(self, other: ShardSet) -> ShardSet {
+    pub(crate) fn union(self, other: ShardSet) -> ShardSet {
         ShardSet(self.0 | other.0)
     }
 

@@ -4,7 +4,7 @@
 //! topic blocks every subscriber that is built on that library.
 
 /// Whether `character` is a control character or a noncharacter.
-pub fn is_disallowed(character: char) -> bool {
+pub(crate) fn is_disallowed(character: char) -> bool {
     let code = u32::from(character);
     character.is_control() || (0xFDD0..=0xFDEF).contains(&code) || code & 0xFFFE == 0xFFFE
 }

@@ -50,7 +50,7 @@ impl TopicFilter {
 
     /// The same as `clone`: a filter never keeps its packet's buffer alive.
     #[must_use]
-    pub fn owned(&self) -> Self {
+    pub(crate) fn owned(&self) -> Self {
         self.clone()
     }
 

@@ -45,7 +45,7 @@ impl TopicName {
 
     /// Detaches the name from its packet's buffer, so that storing the name does not keep that buffer alive.
     #[must_use]
-    pub fn owned(&self) -> Self {
+    pub(crate) fn owned(&self) -> Self {
         TopicName(interner::intern(self.0.as_bytes()).expect("a topic name is UTF-8"))
     }
 
@@ -71,7 +71,7 @@ impl TopicName {
 
     /// Whether the first character is `$`: filters that begin with a wildcard do not match it.
     /// \[MQTT-4.7.2-1\]
-    pub fn is_dollar(&self) -> bool {
+    pub(crate) fn is_dollar(&self) -> bool {
         self.0.starts_with('$')
     }
 

@@ -234,7 +234,7 @@ pub struct TopicsView {
 }
 
 /// A preview of up to 100 bytes of `payload`, or `None` if those bytes are not UTF-8 text.
-pub fn payload_preview(payload: &[u8]) -> Option<String> {
+pub(crate) fn payload_preview(payload: &[u8]) -> Option<String> {
     const PREVIEW_BYTES: usize = 100;
     let preview = &payload[..payload.len().min(PREVIEW_BYTES)];
     match std::str::from_utf8(preview) {

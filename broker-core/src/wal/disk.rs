@@ -115,7 +115,7 @@ pub enum DiskErrorKind {
 impl DiskError {
     /// Whether the error is recoverable: the disk is full or a file could not be created. Existing
     /// data is intact, and a retry may succeed. A failed sync is never recoverable.
-    pub fn is_refusal(&self) -> bool {
+    pub(crate) fn is_refusal(&self) -> bool {
         match self.kind {
             DiskErrorKind::Full => !matches!(self.call, "sync" | "sync_dir"),
             // For example, the process has too many open files.

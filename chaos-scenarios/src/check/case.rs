@@ -49,7 +49,7 @@ impl Case {
     ///
     /// # Errors
     /// If the file is unreadable or invalid, or names a family that this program lacks.
-    pub fn load(path: &Path) -> Result<Self, String> {
+    pub(crate) fn load(path: &Path) -> Result<Self, String> {
         let failed = |why: String| format!("cannot read a run from {}: {why}", path.display());
         let text = input_file::read(path).map_err(|error| failed(error.to_string()))?;
         let written: RunJson<Scenario> =
@@ -65,7 +65,7 @@ impl Case {
     }
 
     /// Converts the case that was loaded from `path` into a scenario file, which runs with any seed.
-    pub fn into_scenario_file(self, path: &Path) -> ScenarioFile {
+    pub(crate) fn into_scenario_file(self, path: &Path) -> ScenarioFile {
         ScenarioFile::from_scenario(path, self.scenario, self.mistake)
     }
 
@@ -73,7 +73,7 @@ impl Case {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn store(&self, path: &Path) -> Result<(), String> {
+    pub(crate) fn store(&self, path: &Path) -> Result<(), String> {
         let Case { story, scenario, mistake } = self;
         let story = if story.is_from_file() { FAMILY_FROM_FILE } else { story.name };
         let written = RunJson { story: story.to_owned(), commit: commit(), mistake: *mistake, scenario };

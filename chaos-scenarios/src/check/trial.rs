@@ -77,7 +77,7 @@ pub enum Ending {
 
 impl Trial {
     /// The result of a run that left no history, with the reason.
-    pub fn broken_off(story: &ScenarioFamily, seed: u64, words: String) -> Self {
+    pub(crate) fn broken_off(story: &ScenarioFamily, seed: u64, words: String) -> Self {
         Trial {
             story: story.name,
             seed,
@@ -101,7 +101,7 @@ impl Trial {
     /// 3. other violations, in the order in which the history proves them;
     /// 4. missing or duplicated messages, which many faults cause, by the invariant's number;
     /// 5. a run that did not converge.
-    pub fn causes(&self) -> Vec<Cause> {
+    pub(crate) fn causes(&self) -> Vec<Cause> {
         let cause = |violated: Option<&ViolatedInvariant>| match violated {
             Some(ViolatedInvariant { number, because, .. }) => {
                 // Violations of internal state end with run-specific values after a semicolon. Drop those.
@@ -154,7 +154,7 @@ impl Trial {
 
     /// The time that the root cause is reported at: a missed deadline, or a record of its evidence, such as
     /// the acknowledgement of a lost message. For a crash, that is the end of the run.
-    pub fn seen_at(&self) -> Instant {
+    pub(crate) fn seen_at(&self) -> Instant {
         let end = Instant::from_millis(self.simulated_ms);
         self.finding().map_or(end, |broken| broken.because.at)
     }

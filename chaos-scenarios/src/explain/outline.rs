@@ -20,7 +20,7 @@ struct Value<'a> {
 }
 
 /// The fields of a value on indented lines. Text that is no `Debug` text is returned as it is.
-pub fn outline(debug: &str) -> String {
+pub(crate) fn outline(debug: &str) -> String {
     let Some(value) = parse(debug).filter(|value| !value.items.is_empty()) else {
         return format!("{debug}\n");
     };
@@ -30,7 +30,7 @@ pub fn outline(debug: &str) -> String {
 }
 
 /// A variant with fields on one line, as in `Connected: conn 1, protocol 5`.
-pub fn one_line(debug: &str) -> String {
+pub(crate) fn one_line(debug: &str) -> String {
     match parse(debug) {
         Some(value) if value.bracket == Some('{') && !value.items.is_empty() => {
             format!("{}: {}", value.name, value.inline_items(" "))

@@ -6,7 +6,7 @@ use super::established::established_at;
 use crate::check::case::Case;
 use crate::check::trial;
 use broker_core::time::Instant;
-use sans_io_sim::search::{self, Conclusion, Sampling, decisive_window};
+use sans_io_sim::search::{self, Conclusion, Sampling};
 use sim::RunOptions;
 
 /// A measured failure rate: how often a failing run still fails for the same cause if it is repeated with
@@ -60,8 +60,7 @@ pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()
 
 impl Why {
     /// The conclusion that the measured failure rates support.
-    #[doc(hidden)]
-    pub fn conclusion(&self) -> Conclusion {
+    pub(crate) fn conclusion(&self) -> Conclusion {
         Conclusion::of(&engine_chances(&self.chances))
     }
 }

@@ -22,10 +22,11 @@ pub enum SeededBug {
 
 impl SeededBug {
     /// All variants.
-    pub const ALL: [SeededBug; 3] = [SeededBug::None, SeededBug::EarlyAcknowledgement, SeededBug::PassedOn];
+    pub(crate) const ALL: [SeededBug; 3] =
+        [SeededBug::None, SeededBug::EarlyAcknowledgement, SeededBug::PassedOn];
 
     /// Its name on the command line.
-    pub const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             SeededBug::None => "none",
             SeededBug::EarlyAcknowledgement => "early-acknowledgement",

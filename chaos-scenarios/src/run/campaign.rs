@@ -100,7 +100,7 @@ pub fn run_by(
 /// Like [`run_by`], but can stop early. With `until_failure`, the summary ends at the first failed run in the
 /// order of the tasks, and omits later runs that other threads have finished. No new run begins once
 /// `goes_on` returns false.
-pub fn run_while(
+pub(crate) fn run_while(
     tasks: &[Task],
     jobs: usize,
     perform: impl Fn(&Task) -> Trial + Sync,

@@ -31,7 +31,7 @@ pub struct Origin {
 }
 
 /// The note for runs that were resumed from checkpoints without a manifest.
-pub fn unverified_note(runs: usize) -> String {
+pub(crate) fn unverified_note(runs: usize) -> String {
     format!(
         "not verified: build and seeds of {runs} runs from the checkpoints of an older version of chaos; \
          only the first run of each checkpoint was repeated"
@@ -39,7 +39,7 @@ pub fn unverified_note(runs: usize) -> String {
 }
 
 /// The results for CI systems. Each scenario is a test case, with a failure for each seed that failed.
-pub fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
+pub(crate) fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
     let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
     let too_slow = summary.latency_violation();
     let failed = (summary.failures.len() + usize::from(too_slow.is_some())).to_string();
@@ -150,7 +150,7 @@ fn counts<'a>(coverage: &'a Coverage, fault: &str) -> impl Iterator<Item = u64> 
 }
 
 /// The results of a campaign as a page of Markdown.
-pub fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
+pub(crate) fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
     let mut text = String::from("# Campaign results\n\n");
     // Writing to a string cannot fail.
     let _ = writeln!(
@@ -208,7 +208,7 @@ fn latencies(summary: &Summary, indent: &str) -> String {
 }
 
 /// The maximum number of failures that are listed.
-pub const FAILURES_SHOWN_MAX: usize = 20;
+pub(crate) const FAILURES_SHOWN_MAX: usize = 20;
 
 /// Formats a failed run as its replay command and the cause of the failure.
 pub fn failure(engine: Engine, trial: &Trial, bug_option: &str) -> String {
@@ -219,7 +219,7 @@ pub fn failure(engine: Engine, trial: &Trial, bug_option: &str) -> String {
 }
 
 /// The summary of a single scenario, without the last line.
-pub fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+pub(crate) fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     let names: Vec<&str> = summary.stories.keys().copied().collect();
     let faults: Vec<String> =
         summary.faults.iter().map(|(name, times)| format!("{times} {}", label(name))).collect();
@@ -248,7 +248,7 @@ pub fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
 }
 
 /// Like [`full`], but lists every pair of features and faults that has too few runs.
-pub fn full_with_pairs(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+pub(crate) fn full_with_pairs(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     all_tables(engine, summary, bug_option, true)
 }
 

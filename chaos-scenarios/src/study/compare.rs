@@ -55,10 +55,10 @@ pub enum Choice {
 
 impl Choice {
     /// All choices.
-    pub const ALL: [Choice; 3] = [Choice::Nearest, Choice::InTurn, Choice::First];
+    pub(crate) const ALL: [Choice; 3] = [Choice::Nearest, Choice::InTurn, Choice::First];
 
     /// A short description.
-    pub fn words(self) -> &'static str {
+    pub(crate) fn words(self) -> &'static str {
         match self {
             Choice::Nearest => "the nearest node",
             Choice::InTurn => "each node in turn",
@@ -97,7 +97,7 @@ pub struct Row {
 }
 
 /// The settings to be compared. The index of the variant `bridged` follows those of [`architectures::ALL`].
-pub fn settings(extent: Extent) -> Vec<Setting> {
+pub(crate) fn settings(extent: Extent) -> Vec<Setting> {
     let mut settings = BTreeSet::from_iter(tabulated_settings());
     match extent {
         Extent::Quick => settings.retain(|setting| (3..=9).contains(&setting.nodes)),

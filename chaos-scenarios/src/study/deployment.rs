@@ -12,21 +12,18 @@ mod targets;
 mod topics;
 mod verdict;
 
-pub use charts::charts;
 #[doc(hidden)]
 pub use comparison::{Comparison, Request};
 pub(crate) use file::NODES_MAX;
 pub use file::{Clients, Deployment, Session};
-pub use plot::plot;
 pub(crate) use plot::plotted_sizes;
 pub(crate) use scenario::ARRIVAL_MS;
 pub(crate) use topics::Topic;
 
 use crate::study::experiment::{
     Costs, Estimated, Experiment, Layout, Metric, Observation, Percentiles, Sample, Tally, Traffic, Variant,
-    calibrated_costs, percent, round, run_seeds,
+    percent, round, run_seeds,
 };
-use chaos_checkers::architectures::{self, Architecture};
 use geography::Geography;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -71,27 +68,18 @@ pub struct Figures {
     pub frame_bytes_per_s: u64,
 }
 
-/// Simulates each deployment on each architecture, on `jobs` threads. Calls `done` after each run.
-///
-/// # Errors
-/// If a deployment does not fit in memory, or a run does not terminate.
-pub fn compare(
-    deployments: &[Deployment],
-    architectures: &[&'static Architecture],
-    seed: u64,
-    jobs: usize,
-    mut done: impl FnMut(),
-) -> Result<Vec<Row>, String> {
+/// Simulates each deployment once on each of the named architectures.
+#[cfg(test)]
+pub(crate) fn simulate_once(deployments: &[Deployment], architectures: &[&str]) -> Vec<Row> {
     let mut cases = Vec::new();
     for deployment in deployments {
-        for architecture in architectures {
-            let mut case = Case::new(deployment, Variant(0), calibrated_costs());
-            // The caller may have defined an architecture of its own.
-            (case.name, case.layout.architecture) = (architecture.name, architecture.kind);
-            cases.push(case);
+        for name in architectures {
+            let variant = Variant::named(name).expect("the name is known");
+            cases.push(Case::new(deployment, variant, super::experiment::calibrated_costs()));
         }
     }
-    Ok(simulate(&cases, seed, 1, jobs, &mut done)?.into_iter().map(|estimated| estimated.row).collect())
+    let rows = simulate(&cases, 0, 1, 2, &mut || {}).expect("the runs end");
+    rows.into_iter().map(|estimated| estimated.row).collect()
 }
 
 /// One deployment, combined with one architecture variant.
@@ -252,20 +240,6 @@ impl Figures {
             (Metric::FrameKbPerS, round(self.frame_bytes_per_s as f64 / 1_000.0)),
         ]
     }
-}
-
-/// The architectures with these names, or all if there are no names.
-///
-/// # Errors
-/// If a name is unknown.
-pub fn architectures<'n>(
-    names: impl ExactSizeIterator<Item = &'n str>,
-) -> Result<Vec<&'static Architecture>, String> {
-    if names.len() == 0 {
-        return Ok(architectures::ALL.iter().collect());
-    }
-    let find = |name| architectures::find(name).ok_or_else(|| format!("there is no architecture '{name}'"));
-    names.map(find).collect()
 }
 
 #[cfg(test)]

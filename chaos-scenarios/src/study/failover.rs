@@ -80,7 +80,7 @@ fn failover(model: &Model<'_>, down: Instant, led: &BTreeSet<ShardId>) -> Failov
 ///
 /// # Panics
 /// If `percent` is not from 1 to 100.
-pub fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
+pub(crate) fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
     assert!((1..=100).contains(&percent), "`percent` must be from 1 to 100");
     let rank = (times.len() * percent).div_ceil(100);
     times.get(rank.checked_sub(1)?).copied()

@@ -10,7 +10,7 @@ use std::path::Path;
 
 /// Minimum secret length in bytes. An eavesdropper could brute-force a shorter secret from a
 /// recorded handshake.
-pub const SECRET_BYTES_MIN: usize = 16;
+pub(crate) const SECRET_BYTES_MIN: usize = 16;
 
 /// Maximum secret length in bytes. A longer file is most likely the wrong file.
 const SECRET_BYTES_MAX: usize = 4_096;

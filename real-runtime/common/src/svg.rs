@@ -22,7 +22,7 @@ impl Svg {
     }
 
     /// Starts an image inside an HTML page, in the page's text colour. Screen readers announce `title`.
-    pub fn inline(width: f64, height: f64, font_size: u32, title: &str) -> Self {
+    pub(crate) fn inline(width: f64, height: f64, font_size: u32, title: &str) -> Self {
         let (common, title) = (size_and_font(width, height, font_size), escape(title));
         Svg(format!("<svg {common} fill=\"currentColor\" role=\"img\" aria-label=\"{title}\">\n"))
     }

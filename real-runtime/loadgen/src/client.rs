@@ -171,7 +171,7 @@ impl BenchClient {
     }
 
     /// How many bytes are queued.
-    pub fn queued_bytes(&self) -> usize {
+    pub(crate) fn queued_bytes(&self) -> usize {
         self.connection.queued_bytes()
     }
 

@@ -110,7 +110,7 @@ impl Endpoint {
     }
 
     /// Opens a TCP connection, and performs the TLS handshake if configured.
-    pub async fn open(&self) -> io::Result<SecureStream<TcpStream>> {
+    pub(crate) async fn open(&self) -> io::Result<SecureStream<TcpStream>> {
         self.open_slowly(Duration::ZERO).await
     }
 

@@ -47,7 +47,7 @@ impl<'a> Meter<'a> {
     ///
     /// # Errors
     /// If one of the processes has exited.
-    pub fn sample_memory(&mut self) -> Result<(), Failure> {
+    pub(crate) fn sample_memory(&mut self) -> Result<(), Failure> {
         let now = self.processes.iter().map(|process| resident(*process)).sum::<Result<u64, Failure>>()?;
         self.memory_bytes = self.memory_bytes.max(now);
         Ok(())

@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Arguments of `quorate invite`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InviteArgs {
+pub(crate) struct InviteArgs {
     /// The directory created by `quorate prepare`.
     pub folder: PathBuf,
     /// The host of the new node.

@@ -77,7 +77,7 @@ filter = \"public/#\"
 
 /// Arguments of `quorate prepare`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PrepareArgs {
+pub(crate) struct PrepareArgs {
     /// The output directory.
     pub folder: PathBuf,
     /// The host of each node.

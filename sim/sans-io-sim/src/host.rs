@@ -109,7 +109,7 @@ impl SimHost {
     }
 
     /// Prepares the start of a process, whose monotonic clock starts at zero.
-    pub fn boot(&mut self, now: Instant) -> BootEpoch {
+    pub(crate) fn boot(&mut self, now: Instant) -> BootEpoch {
         if let Some(CrashPoint::Recovering { ops, .. }) = self.crash_point {
             self.disk.crash_after_ops(ops);
         }
@@ -143,12 +143,12 @@ impl SimHost {
     }
 
     /// Whether the process is suspended.
-    pub fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.faults.paused
     }
 
     /// Replaces the effect of the active faults, and returns the previous effect.
-    pub fn set_faults(&mut self, now: Instant, faults: NodeFaults) -> NodeFaults {
+    pub(crate) fn set_faults(&mut self, now: Instant, faults: NodeFaults) -> NodeFaults {
         let before = std::mem::replace(&mut self.faults, faults);
         if before.ppm != faults.ppm {
             self.clock.set_rate(now, faults.ppm);
@@ -178,7 +178,7 @@ impl SimHost {
     }
 
     /// Cancels the crash that is armed for a later disk call.
-    pub fn disarm(&mut self) {
+    pub(crate) fn disarm(&mut self) {
         self.crash_point = None;
         self.disk.crash_after_ops(u64::MAX);
     }

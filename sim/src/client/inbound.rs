@@ -132,7 +132,7 @@ impl Client {
         if connack.session_present {
             for resend in cx.store.resend() {
                 match resend {
-                    Resend::Publish(publish) => self.send_publish(cx, publish),
+                    Resend::Publish(publish) => self.send_publish(cx, *publish),
                     Resend::PubRel(id) => self.send(cx, Packet::PubRel(Ack::ok(id))),
                 }
             }

@@ -89,7 +89,7 @@ enum Progress {
 #[derive(Debug)]
 pub(crate) enum Resend {
     /// A PUBLISH, with DUP set.
-    Publish(Publish),
+    Publish(Box<Publish>),
     /// A PUBREL.
     PubRel(u16),
 }
@@ -177,7 +177,7 @@ impl Store {
         }
         releases.sort_unstable();
         let releases = releases.into_iter().map(|(_, id)| Resend::PubRel(id));
-        releases.chain(publishes.into_iter().map(Resend::Publish)).collect()
+        releases.chain(publishes.into_iter().map(Box::new).map(Resend::Publish)).collect()
     }
 
     /// Abandons all in-flight exchanges, because the broker has no session or must discard it. Returns the

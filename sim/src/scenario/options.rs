@@ -72,8 +72,7 @@ impl Scenario {
     }
 
     /// The value of `backlog.when_full` at `node`.
-    #[doc(hidden)]
-    pub fn overflow(&self, node: NodeId) -> Overflow {
+    pub(crate) fn overflow(&self, node: NodeId) -> Overflow {
         let values = [
             (BrokerOption::RefuseWhenFull, Overflow::Refuse),
             (BrokerOption::DropOldest, Overflow::DropOldest),

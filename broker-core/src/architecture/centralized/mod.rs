@@ -53,7 +53,7 @@ const ALIVE_PERIOD: Duration = Duration::from_secs(4);
 const RETAINED_REQUESTS_PER_TURN: usize = 8;
 
 /// The state that a standalone node has recovered from its disk.
-pub struct StandaloneState {
+pub(crate) struct StandaloneState {
     /// The shard state.
     pub machine: ShardState,
     /// The last WAL record applied to the state.
@@ -151,7 +151,7 @@ impl Centralized {
     /// Appends the log entry that marks a process start, which ends the previous process's
     /// connections and applies `limits`. Also raises the feature level to this build's highest,
     /// since there are no peers to stay compatible with.
-    pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
+    pub(crate) fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
         self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
         if self.admin.is_federated && self.state.level() < FeatureLevel::GROUP_QUEUES {
             self.propose(gateway, Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)), Ticket::Silent, true);
@@ -186,17 +186,17 @@ impl Centralized {
     }
 
     /// Returns the shard state, with all committed entries applied.
-    pub fn shard_state(&self) -> &ShardState {
+    pub(crate) fn shard_state(&self) -> &ShardState {
         &self.state
     }
 
     /// Whether the previous `$SYS` report is still uncommitted.
-    pub fn is_reporting(&self) -> bool {
+    pub(crate) fn is_reporting(&self) -> bool {
         self.reports_pending > 0
     }
 
     /// Publishes broker-generated messages, such as `$SYS` statistics, unless disk space is low.
-    pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
+    pub(crate) fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
         if self.disk_quota.is_short() {
             return;
         }
@@ -207,7 +207,7 @@ impl Centralized {
     }
 
     /// Handles a client's request.
-    pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
         match intent {
             Intent::Publish { conn, session, durable, receipt, inbound, message } => {
                 let inbound = inbound.filter(|_| durable);
@@ -269,7 +269,7 @@ impl Centralized {
     }
 
     /// Handles the completion of a WAL write, which makes it and all earlier writes durable.
-    pub fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
+    pub(crate) fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
         self.group.persisted(write);
         self.advance(gateway);
     }
@@ -316,7 +316,7 @@ impl Centralized {
     }
 
     /// Applies the committed entries and delivers their effects.
-    pub fn advance(&mut self, gateway: &mut Gateway) {
+    pub(crate) fn advance(&mut self, gateway: &mut Gateway) {
         while let Some(commit) = self.group.next_commit() {
             let mut effects = std::mem::take(&mut self.effects);
             let verdict = commit.entry.map(|entry| {
@@ -343,7 +343,7 @@ impl Centralized {
 
     /// Ends the event-loop turn: emits the WAL write, starts or continues a snapshot if the log has
     /// grown enough, and sets the next deadline.
-    pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+    pub(crate) fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         let alive = self.last_entry_at + ALIVE_PERIOD;
         let due = self.state.next_deadline().filter(|_| !self.tick_proposed);
         let due = due.map(|at| now + at.saturating_since(gateway.wall()));

@@ -29,7 +29,7 @@ const DISCONNECTS_PER_TICK: usize = 64;
 
 impl Ownership {
     /// Handles a client's request.
-    pub fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
+    pub(crate) fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
         if self.fenced_by.is_some()
             && let Intent::Attach { receipt, .. } = &intent
         {
@@ -55,7 +55,7 @@ impl Ownership {
     }
 
     /// Applies committed entries and sends the resulting frames, until no work is left.
-    pub fn advance(&mut self, gateway: &mut Gateway) {
+    pub(crate) fn advance(&mut self, gateway: &mut Gateway) {
         // The boot epoch is part of the gateway ID. If a crash lost it, the next start would reuse the ID,
         // and the shards would take its requests for duplicates.
         self.shard_client.is_boot_epoch_durable = self.log.durable() >= self.boot_epoch_record;
@@ -98,7 +98,7 @@ impl Ownership {
     }
 
     /// Ends the event-loop turn.
-    pub fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
+    pub(crate) fn drain(&mut self, now: Instant, gateway: &mut Gateway) {
         self.shed_leadership(now);
         self.advance(gateway);
         if self.replicas.expire_standby_deadlines(now) {
@@ -185,7 +185,7 @@ impl Ownership {
     }
 
     /// Publishes the node's `$SYS` statistics.
-    pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
+    pub(crate) fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
         // A joining node cannot map topics to shards yet.
         if self.known_key_levels().is_some() {
             self.shard_client.report(messages, gateway.now());

@@ -23,7 +23,7 @@ use bytes::Bytes;
 impl Ownership {
     /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
     /// Before the handshake is complete, all frames except those of the handshake are ignored.
-    pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
+    pub(crate) fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
         self.peers.on_received(peer, gateway.now());
         match Frame::decode(self.max_level, bytes) {
             Ok(ref batch @ Frame::Batch(ref frames)) => {

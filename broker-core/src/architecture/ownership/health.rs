@@ -187,14 +187,14 @@ impl Ownership {
     }
 
     /// The applied state of each shard that this node leads.
-    pub fn led_shard_states(&self) -> impl Iterator<Item = &ShardState> {
+    pub(crate) fn led_shard_states(&self) -> impl Iterator<Item = &ShardState> {
         let led = self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some());
         led.map(|(_, replica)| &replica.state)
     }
 
     /// This node's view of all shards. `summarize` summarizes the state of each shard that the node
     /// leads.
-    pub fn shards(&self, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
+    pub(crate) fn shards(&self, summarize: fn(&ShardState) -> ShardStats) -> Vec<ShardView> {
         self.placement.all().map(|shard| self.shard_view(shard, summarize)).collect()
     }
 
@@ -211,7 +211,7 @@ impl Ownership {
     }
 
     /// Whether part of an earlier `$SYS` report is still unanswered.
-    pub fn is_reporting(&self) -> bool {
+    pub(crate) fn is_reporting(&self) -> bool {
         self.shard_client.is_reporting()
     }
 }

@@ -171,7 +171,7 @@ impl Ownership {
 
     /// Starts a graceful shutdown. From now on the node declines leadership, and transfers the
     /// groups that it leads.
-    pub fn stop(&mut self, now: Instant) {
+    pub(crate) fn stop(&mut self, now: Instant) {
         self.ticks.restore_skipped_tick(now);
         for group in self.replicas.groups() {
             self.replicas.group_mut(group).into_iter().for_each(RaftGroup::decline_to_lead);
@@ -211,7 +211,7 @@ impl Ownership {
 
     /// Whether the process may exit: all transfers of a graceful shutdown have finished or timed
     /// out. Also true if no shutdown has started.
-    pub fn may_stop(&self) -> bool {
+    pub(crate) fn may_stop(&self) -> bool {
         self.transfers.stop.as_ref().is_none_or(|stop| stop.over)
     }
 

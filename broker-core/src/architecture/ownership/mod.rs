@@ -136,12 +136,12 @@ pub struct Ownership {
 
 impl Ownership {
     /// The node's boot epoch, which increases with every start.
-    pub fn boot_epoch(&self) -> u64 {
+    pub(crate) fn boot_epoch(&self) -> u64 {
         self.log.boot_epoch()
     }
 
     /// This node's copy of the cluster directory. It may be stale.
-    pub fn directory(&self) -> &Directory {
+    pub(crate) fn directory(&self) -> &Directory {
         &self.directory
     }
 
@@ -151,12 +151,12 @@ impl Ownership {
     }
 
     /// Starts the handshake on a new link to a node that claims to be the member `peer`.
-    pub fn on_peer_up(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_up(&mut self, peer: NodeId) {
         self.peers.on_link_up(peer);
     }
 
     /// Handles the loss of the link to `peer`.
-    pub fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.peers.on_link_down(peer);
         self.statuses.on_peer_down(peer);
         self.transfers.on_peer_down(peer);
@@ -169,7 +169,7 @@ impl Ownership {
     }
 
     /// Handles the report that `write` and all earlier writes are durable.
-    pub fn on_persisted(&mut self, write: WriteId) {
+    pub(crate) fn on_persisted(&mut self, write: WriteId) {
         for shard in self.log.persisted(write) {
             self.replicas.on_persisted(shard);
         }

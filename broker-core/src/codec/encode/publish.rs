@@ -63,7 +63,7 @@ impl<'a> PublishHead<'a> {
     /// Whether the packet, including its payload, fits both `bytes_max` and the protocol's maximum
     /// size. A message that arrived with a topic alias can exceed that maximum once the topic name
     /// is included.
-    pub fn fits(&self, version: Version, bytes_max: u32) -> bool {
+    pub(crate) fn fits(&self, version: Version, bytes_max: u32) -> bool {
         let body_bytes = self.body_bytes(version);
         body_bytes <= VARINT_MAX as usize && super::packet_bytes(body_bytes) <= bytes_max as usize
     }

@@ -34,7 +34,7 @@ pub enum Version {
 
 impl Version {
     /// The protocol level in CONNECT: 4 or 5.
-    pub const fn level(self) -> u8 {
+    pub(crate) const fn level(self) -> u8 {
         match self {
             Version::V3 => 4,
             Version::V5 => 5,
@@ -143,7 +143,7 @@ impl PacketType {
     }
 
     /// The number on the wire: 1 to 15.
-    pub const fn number(self) -> u8 {
+    pub(crate) const fn number(self) -> u8 {
         self as u8
     }
 

@@ -21,7 +21,7 @@ impl Gateway {
     /// Handles the loss of a connection or the end of its input. The connection is closed once its
     /// pending packets are applied, so a client that has only half-closed its socket still receives
     /// the responses.
-    pub fn on_connection_lost(&mut self, id: ConnId) {
+    pub(crate) fn on_connection_lost(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get_mut(id) else { return };
         match &conn.state {
             // The client can no longer complete its enhanced authentication.
@@ -107,19 +107,19 @@ impl Gateway {
     /// Closes a connection that this node cannot serve at present; the client should try another
     /// node. Reason 0x88 is valid only in CONNACK, so an open connection gets Server Busy.
     /// \[MQTT-3.14.2.1\]
-    pub fn close_unavailable(&mut self, id: ConnId, why: &str) {
+    pub(crate) fn close_unavailable(&mut self, id: ConnId, why: &str) {
         let open = self.conns.get(id).is_some_and(|conn| conn.established().is_some());
         let reason = if open { ReasonCode::ServerBusy } else { ReasonCode::ServerUnavailable };
         self.refuse_to_serve(id, reason, why);
     }
 
     /// Closes a connection because there is no disk space for its request.
-    pub fn refuse_for_disk_space(&mut self, id: ConnId) {
+    pub(crate) fn refuse_for_disk_space(&mut self, id: ConnId) {
         self.refuse_to_serve(id, ReasonCode::QuotaExceeded, "the disk is full");
     }
 
     /// Closes a connection to refuse a request whose response cannot carry an error.
-    pub fn refuse_to_serve(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+    pub(crate) fn refuse_to_serve(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         // A connection that is already closing must not be sent a second CONNACK. [MQTT-3.2.0-2]
         if self.conns.get(id).is_some_and(|conn| matches!(conn.state, ConnState::Closing)) {
             return self.close(id, reason, why);
@@ -129,7 +129,7 @@ impl Gateway {
 
     /// While the node is draining, disconnects at most `count` clients. The limit avoids a
     /// reconnect storm on the other nodes.
-    pub fn redirect_clients(&mut self, count: usize) {
+    pub(crate) fn redirect_clients(&mut self, count: usize) {
         if !self.admission.is_draining() {
             return;
         }
@@ -146,7 +146,7 @@ impl Gateway {
 
     /// Closes the connections of `sessions`. Called when the disk has stalled, so that changes to
     /// these sessions cannot be written.
-    pub fn close_sessions(&mut self, sessions: impl Iterator<Item = Incarnation>) {
+    pub(crate) fn close_sessions(&mut self, sessions: impl Iterator<Item = Incarnation>) {
         let conns: Vec<ConnId> = sessions.filter_map(|session| self.conns.of_session(session)).collect();
         for id in conns {
             self.close(id, ReasonCode::ServerBusy, "the session's changes cannot be written to disk");
@@ -154,7 +154,7 @@ impl Gateway {
     }
 
     /// Closes all connections because the node is shutting down.
-    pub fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.admission.stop();
         for id in self.conns.ids() {
             self.close(id, ReasonCode::ServerShuttingDown, "the node is shutting down");

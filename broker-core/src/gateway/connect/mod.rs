@@ -59,7 +59,7 @@ pub const NOT_AUTHORIZED: &str = "the client is not authorized to connect";
 
 impl Gateway {
     /// Registers a connection that the driver has accepted.
-    pub fn open(&mut self, id: ConnId, peer: String) {
+    pub(crate) fn open(&mut self, id: ConnId, peer: String) {
         let full = self.conns.len() >= self.limits.connections_max as usize + EXCESS_CONNECTIONS_MAX;
         if full {
             self.event(Event::LimitReached { limit: "connections_max", client_id: None });
@@ -73,7 +73,7 @@ impl Gateway {
 
     /// Opens a connection for a peer node as if it had sent `connect`. Returns false if this node
     /// is shutting down.
-    pub fn open_for_peer(&mut self, id: ConnId, connect: Connect) -> bool {
+    pub(crate) fn open_for_peer(&mut self, id: ConnId, connect: Connect) -> bool {
         if self.admission.is_stopping() {
             return false;
         }
@@ -171,7 +171,7 @@ impl Gateway {
     }
 
     /// Handles the driver's response to an authentication step.
-    pub fn answer_auth(&mut self, id: ConnId, answer: AuthAnswer) {
+    pub(crate) fn answer_auth(&mut self, id: ConnId, answer: AuthAnswer) {
         let Some(mut client) = self.client(id) else { return };
         let Some(method) = client.conn.auth.method_awaiting_driver() else { return };
         let result = match answer {
@@ -248,7 +248,7 @@ impl Gateway {
     }
 
     /// Handles the driver's authentication result.
-    pub fn authenticated(&mut self, id: ConnId, decision: Decision) {
+    pub(crate) fn authenticated(&mut self, id: ConnId, decision: Decision) {
         let client_id_of = |conn: &Conn| self.admission.session_client_id(conn, &self.limits);
         let Some(decision) = self.successors.defer(&self.conns, id, decision, client_id_of) else {
             self.shared.turn.has_new_waiter = true;
@@ -324,7 +324,7 @@ impl Gateway {
     }
 
     /// Handles a committed attach: sends CONNACK and opens the connection.
-    pub fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
+    pub(crate) fn confirm_attach(&mut self, receipt: Receipt, committed: Committed, attached: &Attached<'_>) {
         let present = attached.present;
         let id = spend_connack(receipt, committed);
         let attaching = match self.conns.get_mut(id) {

@@ -97,7 +97,7 @@ impl Gateway {
 
     /// Returns the queue positions up to which messages were sent on `last`, the session's previous
     /// connection, or `Unknown` if that connection is not on this node.
-    pub fn old_connection(&self, last: Option<Attachment>) -> OldConnection {
+    pub(crate) fn old_connection(&self, last: Option<Attachment>) -> OldConnection {
         let conn =
             last.and_then(|last| self.conns.of_session(last.incarnation)).and_then(|id| self.conns.get(id));
         match conn.map(|conn| &conn.state) {
@@ -112,7 +112,7 @@ impl Gateway {
 
     /// Closes a connection whose session was taken over, without detaching the session.
     /// \[MQTT-3.1.4-3\]
-    pub fn evict(&mut self, session: Attachment) {
+    pub(crate) fn evict(&mut self, session: Attachment) {
         let Some(id) = self.conns.of_session(session.incarnation) else { return };
         // A delayed eviction must not close a later connection of the session.
         if self.conns.get(id).and_then(Conn::established).is_none_or(|connected| connected.session != session)
@@ -143,7 +143,7 @@ impl Gateway {
     /// old connection, which was suspended for the takeover, is closed too, because a client that
     /// reconnects has abandoned it. The exception is if a third connection is about to take the
     /// session over.
-    pub fn abandon_attach(&mut self, client_id: &ByteString) {
+    pub(crate) fn abandon_attach(&mut self, client_id: &ByteString) {
         let Some(id) = self.conns.of_client_id(client_id) else { return };
         if let Some(Conn { state: ConnState::Frozen(connected), .. }) = self.conns.get(id)
             && !self.is_claimed(client_id, &connected.user)
@@ -155,7 +155,7 @@ impl Gateway {
     /// Closes a session's connection because its client is about to attach again, on this or
     /// another node. A connection that the client has already ended is skipped: it closes once its
     /// pending packets are applied. \[MQTT-3.1.4-3\]
-    pub fn close_for_reconnect(&mut self, session: Incarnation) {
+    pub(crate) fn close_for_reconnect(&mut self, session: Incarnation) {
         if let Some(id) = self.conns.of_session(session)
             && !self.conns.is_closing(id)
         {
@@ -176,7 +176,7 @@ impl Gateway {
 
     /// Refuses a client because the session belongs to another user. The log names both users; the
     /// client learns neither name.
-    pub fn refuse_non_owner(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
+    pub(crate) fn refuse_non_owner(&mut self, receipt: Receipt, committed: Committed, owner: &Owner) {
         let id = spend_connack(receipt, committed);
         self.conns.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };

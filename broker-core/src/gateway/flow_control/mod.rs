@@ -16,7 +16,7 @@ use crate::shard::Attach;
 
 impl Gateway {
     /// Counts a packet of connection `id` as uncommitted, and pauses reading if there are too many.
-    pub fn add_uncommitted(&mut self, id: ConnId) {
+    pub(crate) fn add_uncommitted(&mut self, id: ConnId) {
         let Some(connected) = self.conns.connected_mut(id) else { return };
         connected.uncommitted += 1;
         if connected.uncommitted == threshold!(UncommittedPackets, UNCOMMITTED_MAX)
@@ -28,7 +28,7 @@ impl Gateway {
     }
 
     /// Records that an uncommitted packet of connection `id` was applied.
-    pub fn remove_uncommitted(&mut self, id: ConnId) {
+    pub(crate) fn remove_uncommitted(&mut self, id: ConnId) {
         let Some(mut client) = self.client(id) else { return };
         let Some(connected) = client.conn.connected_mut() else { return };
         // This cannot underflow: each packet that is reported as applied was counted by
@@ -46,7 +46,7 @@ impl Gateway {
 
     /// Sets the per-client rate limits. A change refills all token buckets and resumes throttled
     /// clients, whose pauses were computed from the old rates.
-    pub fn limit_rates(&mut self, rates: RateLimits) {
+    pub(crate) fn limit_rates(&mut self, rates: RateLimits) {
         if std::mem::replace(&mut self.shared.rates, rates) == rates {
             return;
         }
@@ -88,7 +88,7 @@ impl Gateway {
 
     /// Updates the memory pressure. If memory is exhausted, disconnects the clients with the
     /// largest backlogs.
-    pub fn set_memory(&mut self, memory: MemoryPressure) {
+    pub(crate) fn set_memory(&mut self, memory: MemoryPressure) {
         self.shared.load_shedder.set_pressure(memory);
         let now = self.shared.turn.now;
         let clients = self.conns.iter().filter(|(_, conn)| !conn.is_peer);

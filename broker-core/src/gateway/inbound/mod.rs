@@ -66,7 +66,7 @@ const EARLY_SLACK_BYTES: usize = 256 * 1024;
 
 impl Gateway {
     /// Handles bytes received from a client.
-    pub fn on_bytes(&mut self, id: ConnId, bytes: Bytes) {
+    pub(crate) fn on_bytes(&mut self, id: ConnId, bytes: Bytes) {
         let early_bytes_max = self.limits.handshake_packet_bytes_max() as usize + EARLY_SLACK_BYTES;
         let Some(conn) = self.conns.get_mut(id) else { return };
         match &conn.state {
@@ -148,7 +148,7 @@ impl Gateway {
     /// Returns the next intent that the routing layer may handle. When no intent is queued, this
     /// also closes the connections whose pending packets are applied, and admits the reconnecting
     /// clients that were waiting for those connections.
-    pub fn next_intent(&mut self) -> Option<Intent> {
+    pub(crate) fn next_intent(&mut self) -> Option<Intent> {
         loop {
             while let Some(intent) = self.shared.intents.pop() {
                 let Some(id) = ordered_conn(&intent) else { return Some(intent) };
@@ -190,13 +190,13 @@ impl Gateway {
     }
 
     /// Whether [`Gateway::next_intent`] has work to do.
-    pub fn has_intents(&self) -> bool {
+    pub(crate) fn has_intents(&self) -> bool {
         !self.shared.intents.is_empty() || self.successors.has_changed()
     }
 
     /// Sends the pending response, such as PUBACK or SUBACK, that `receipt` identifies. Does
     /// nothing if the connection is already closed.
-    pub fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
+    pub(crate) fn confirm(&mut self, receipt: Receipt, committed: Committed, answer: Answer) {
         let id = receipt.conn();
         if let Some(since) = receipt.since() {
             self.shared.turn.stats.on_acknowledged(self.shared.turn.now.saturating_since(since));

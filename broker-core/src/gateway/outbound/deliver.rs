@@ -562,7 +562,7 @@ pub fn limit_for_drop(reason: DropReason) -> Option<&'static str> {
 }
 
 /// Builds the event that reports a dropped message.
-pub fn drop_event(client_id: Option<ByteString>, message: &Message, reason: DropReason) -> Event {
+pub(crate) fn drop_event(client_id: Option<ByteString>, message: &Message, reason: DropReason) -> Event {
     Event::Dropped {
         client_id,
         topic: message.topic.text().clone(),

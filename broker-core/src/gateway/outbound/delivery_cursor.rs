@@ -21,7 +21,7 @@ pub struct PacketIdRanges {
 impl PacketIdRanges {
     /// Divides the packet identifiers into one range for each of `shards` shards, plus one for a
     /// clean session's local queue.
-    pub const fn of(shards: u16) -> Self {
+    pub(crate) const fn of(shards: u16) -> Self {
         PacketIdRanges { shards }
     }
 

@@ -46,7 +46,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 impl Gateway {
     /// Adds a clean session's subscription on a single-shard node, effective immediately. Returns
     /// the granted QoS and whether the subscription is new.
-    pub fn hub_subscribe(
+    pub(crate) fn hub_subscribe(
         &mut self,
         id: ConnId,
         filter: &TopicFilter,
@@ -60,7 +60,7 @@ impl Gateway {
 
     /// Adds a clean session's subscription or updates its options. Returns whether it is new. A new
     /// subscription matches no messages until [`Gateway::hub_activate`] activates it.
-    pub fn hub_prepare(
+    pub(crate) fn hub_prepare(
         &mut self,
         id: ConnId,
         filter: &TopicFilter,
@@ -82,21 +82,27 @@ impl Gateway {
     }
 
     /// Activates a clean session's subscription for messages from `shard` that arrive by `path`.
-    pub fn hub_activate(&mut self, id: ConnId, filter: &TopicFilter, shard: ShardId, path: DeliveryPath) {
+    pub(crate) fn hub_activate(
+        &mut self,
+        id: ConnId,
+        filter: &TopicFilter,
+        shard: ShardId,
+        path: DeliveryPath,
+    ) {
         if let Some(connected) = self.conns.connected_mut(id) {
             self.fan_out.activate(id, connected, filter, shard, path);
         }
     }
 
     /// Removes a subscription of a clean session. Returns whether it existed.
-    pub fn hub_unsubscribe(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
+    pub(crate) fn hub_unsubscribe(&mut self, id: ConnId, filter: &TopicFilter) -> bool {
         let Some(connected) = self.conns.connected_mut(id) else { return false };
         self.shared.intents.extend(connected.cold.retained_barrier.close_requests(id, Some(filter)));
         self.fan_out.unsubscribe(id, connected, filter)
     }
 
     /// Delivers a retained message for a clean session's new subscription. \[MQTT-3.3.1-8\]
-    pub fn deliver_retained(
+    pub(crate) fn deliver_retained(
         &mut self,
         id: ConnId,
         message: &Rc<Message>,
@@ -123,7 +129,7 @@ impl Gateway {
 
     /// Records that all retained messages of one subscription have arrived from `shard`. After the
     /// last pending subscription, delivers the buffered messages.
-    pub fn lower_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
+    pub(crate) fn lower_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
         if let Some(mut client) = self.client(id) {
             client.lower_retained_barrier(shard);
             if client.response_barrier().is_some() {
@@ -146,7 +152,7 @@ impl Gateway {
     /// Delivers an accepted message to all matching clean sessions on a single-shard node. Returns
     /// whether any matched. `is_owned` is true if the message owns its memory instead of borrowing from
     /// a read buffer.
-    pub fn deliver_live(&mut self, message: &Rc<Message>, is_owned: bool) -> bool {
+    pub(crate) fn deliver_live(&mut self, message: &Rc<Message>, is_owned: bool) -> bool {
         self.deliver_from_shard(ShardId(0), DeliveryPath::Passing, message, is_owned)
     }
 
@@ -166,7 +172,7 @@ impl Gateway {
 
     /// Delivers a message that arrived from `shard` by `path` to all matching clean sessions.
     /// Returns whether any matched. `is_owned` is true if the message owns its memory.
-    pub fn deliver_from_shard(
+    pub(crate) fn deliver_from_shard(
         &mut self,
         shard: ShardId,
         path: DeliveryPath,
@@ -205,7 +211,7 @@ impl Gateway {
     }
 
     /// Sends a QoS 0 message to a durable session of a single-shard node, if it is connected.
-    pub fn deliver_volatile(
+    pub(crate) fn deliver_volatile(
         &mut self,
         session: Incarnation,
         message: &Rc<Message>,
@@ -242,7 +248,7 @@ impl Gateway {
     }
 
     /// Schedules delivery for a session whose queue in `shard` has new messages.
-    pub fn set_ready(&mut self, session: Incarnation, shard: ShardId) {
+    pub(crate) fn set_ready(&mut self, session: Incarnation, shard: ShardId) {
         let Some(id) = self.conns.of_session(session) else { return };
         let id_ranges = self.shared.id_ranges;
         let Some(mut client) = self.client(id) else { return };
@@ -258,7 +264,13 @@ impl Gateway {
     }
 
     /// Starts delivery from a session's queue at the position that the shard leader has reported.
-    pub fn open_shard_queue(&mut self, session: Attachment, shard: ShardId, base: Position, sent: Position) {
+    pub(crate) fn open_shard_queue(
+        &mut self,
+        session: Attachment,
+        shard: ShardId,
+        base: Position,
+        sent: Position,
+    ) {
         let id_ranges = self.shared.id_ranges;
         let Some(connected) = self.conns.connected_of_mut(session) else { return };
         if connected.cursors.get_mut(shard).is_none() {
@@ -272,7 +284,7 @@ impl Gateway {
     /// Caches queue items that a shard leader has pushed, starting at position `first`. `end` is
     /// the exclusive upper bound on the positions that may be sent; the leader raises it as the
     /// client's acknowledgements are committed.
-    pub fn cache_queue_items(
+    pub(crate) fn cache_queue_items(
         &mut self,
         session: Attachment,
         shard: ShardId,
@@ -290,14 +302,14 @@ impl Gateway {
 
     /// Whether all messages below position `upto` in the session's shard queues have been sent on
     /// connection `id`. Also true if that connection is not open.
-    pub fn has_sent(&self, id: ConnId, upto: Position) -> bool {
+    pub(crate) fn has_sent(&self, id: ConnId, upto: Position) -> bool {
         let connected = self.conns.connected(id);
         connected.is_none_or(|connected| connected.cursors.iter().all(|cursor| cursor.window.next() >= upto))
     }
 
     /// Delivers queued messages to all ready connections, as far as flow control allows. Shard queues
     /// are read from `state`.
-    pub fn pump(&mut self, state: &ShardState) {
+    pub(crate) fn pump(&mut self, state: &ShardState) {
         self.pump_ready(|client| {
             let has_cursor = client.conn.connected().is_some_and(|connected| !connected.cursors.is_empty());
             if has_cursor { client.pump_local_shard(state) } else { Ok(()) }
@@ -305,7 +317,7 @@ impl Gateway {
     }
 
     /// Like [`Gateway::pump`], for queues that shard leaders push to this gateway.
-    pub fn pump_queue_caches(&mut self) {
+    pub(crate) fn pump_queue_caches(&mut self) {
         self.pump_ready(|client| {
             // Make two passes: the first skips shards that must wait for another shard's retransmissions.
             if client.conn.connected().is_some_and(|connected| connected.cold.retransmits_first) {
@@ -358,7 +370,7 @@ impl Gateway {
     }
 
     /// Records that `bytes` were written to the socket, and resumes delivery if it was blocked.
-    pub fn on_sent(&mut self, id: ConnId, bytes: usize) {
+    pub(crate) fn on_sent(&mut self, id: ConnId, bytes: usize) {
         let Some(mut client) = self.client(id) else { return };
         client.conn.send_buffer.sent(bytes);
         let now = client.shared.turn.now;

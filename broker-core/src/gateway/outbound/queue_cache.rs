@@ -16,7 +16,7 @@ const LOOKAHEAD: u64 = 1 << 16;
 
 /// A request to a shard leader to push a session's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PushRequest {
+pub(crate) struct PushRequest {
     /// The session.
     pub session: Attachment,
     /// The next position needed, or `None` if the queue's start position is not known yet.
@@ -25,7 +25,7 @@ pub struct PushRequest {
 
 /// One item of a session's queue, as a shard leader pushes it to a gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Pushed {
+pub(crate) enum Pushed {
     /// Send a message.
     Message {
         /// The delivery options.

@@ -6,14 +6,14 @@ use bytes::{Bytes, BytesMut};
 
 /// A payload of at least this size is sent as a shared slice instead of being copied after its
 /// header.
-pub const SHARE_PAYLOAD_BYTES: usize = 2_048;
+pub(crate) const SHARE_PAYLOAD_BYTES: usize = 2_048;
 
 /// The upper bound on the buffer capacity that is preallocated.
 const CAPACITY_HINT_MAX: u32 = 64 * 1024;
 
 /// The outgoing bytes of one connection.
 #[derive(Debug, Default)]
-pub struct SendBuffer {
+pub(crate) struct SendBuffer {
     /// The segment being encoded: whole packets, or a header whose payload follows as a separate
     /// segment.
     buffer: BytesMut,
@@ -46,13 +46,13 @@ impl Segments {
 
 impl SendBuffer {
     /// Counts a new packet and returns the buffer into which to encode it, or its header.
-    pub fn packet(&mut self) -> &mut BytesMut {
+    pub(crate) fn packet(&mut self) -> &mut BytesMut {
         self.packets += 1;
         self.buffer()
     }
 
     /// Returns the number of packets started since the last call.
-    pub fn take_packets(&mut self) -> u64 {
+    pub(crate) fn take_packets(&mut self) -> u64 {
         std::mem::take(&mut self.packets).into()
     }
 
@@ -64,7 +64,7 @@ impl SendBuffer {
     }
 
     /// Appends a payload after the header in `buffer`.
-    pub fn payload(&mut self, payload: &Bytes) {
+    pub(crate) fn payload(&mut self, payload: &Bytes) {
         if payload.len() < threshold!(SharedPayloadBytes, SHARE_PAYLOAD_BYTES) {
             self.buffer().extend_from_slice(payload);
             return;
@@ -76,24 +76,24 @@ impl SendBuffer {
 
     /// Returns the number of bytes not yet written to the socket, including those passed to the
     /// driver.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.unsent + self.segments.bytes + self.buffer.len()
     }
 
     /// Whether there are no buffered bytes to pass to the driver.
-    pub fn is_clean(&self) -> bool {
+    pub(crate) fn is_clean(&self) -> bool {
         self.buffer.is_empty() && self.segments.list.is_empty()
     }
 
     /// Takes the buffered segments for the driver.
-    pub fn take(&mut self) -> impl Iterator<Item = Bytes> {
+    pub(crate) fn take(&mut self) -> impl Iterator<Item = Bytes> {
         let (Segments { list, bytes }, last) = (self.segments.take(), self.close_segment());
         self.unsent += bytes + last.as_ref().map_or(0, Bytes::len);
         list.into_iter().chain(last)
     }
 
     /// Records that `bytes` were written to the socket.
-    pub fn sent(&mut self, bytes: usize) {
+    pub(crate) fn sent(&mut self, bytes: usize) {
         self.unsent = self.unsent.saturating_sub(bytes);
     }
 

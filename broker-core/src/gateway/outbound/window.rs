@@ -22,7 +22,7 @@ use std::collections::VecDeque;
 
 /// A range of the packet identifier space: `len` identifiers starting at `first`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PacketIdRange {
+pub(crate) struct PacketIdRange {
     first: u16,
     len: u16,
 }
@@ -32,7 +32,7 @@ impl PacketIdRange {
     ///
     /// # Panics
     /// If `index` is not below `count`.
-    pub const fn of(index: u16, count: u16) -> Self {
+    pub(crate) const fn of(index: u16, count: u16) -> Self {
         assert!(index < count, "the range index must be below the range count");
         let len = u16::MAX / count;
         PacketIdRange { first: 1 + index * len, len }
@@ -40,17 +40,17 @@ impl PacketIdRange {
 
     /// Returns the maximum distance between the oldest incomplete position and the next one to
     /// send. It is half of the range, so two incomplete positions never share a packet identifier.
-    pub const fn span_max(self) -> u16 {
+    pub(crate) const fn span_max(self) -> u16 {
         self.len / 2
     }
 
     /// Whether `id` is in this range.
-    pub fn has(self, id: PacketId) -> bool {
+    pub(crate) fn has(self, id: PacketId) -> bool {
         id.get().checked_sub(self.first).is_some_and(|step| step < self.len)
     }
 
     /// Returns the packet identifier of a queue position.
-    pub fn id(self, position: Position) -> PacketId {
+    pub(crate) fn id(self, position: Position) -> PacketId {
         let step = u16::try_from(position.0 % u64::from(self.len))
             .expect("the remainder of a u16 divisor fits in a u16");
         PacketId::new(self.first + step).expect("the first identifier of a range is at least 1")
@@ -58,7 +58,7 @@ impl PacketIdRange {
 
     /// Returns the first position at or above `base` that maps to `id`, or `None` if `id` is
     /// outside this range.
-    pub fn position(self, id: PacketId, base: Position) -> Option<Position> {
+    pub(crate) fn position(self, id: PacketId, base: Position) -> Option<Position> {
         let step = id.get().checked_sub(self.first).filter(|step| *step < self.len)?;
         let len = u64::from(self.len);
         let ahead = (u64::from(step) + len - base.0 % len) % len;
@@ -104,17 +104,17 @@ pub struct Window {
 impl Window {
     /// A window that begins at `base`, with nothing sent on this connection. Messages below
     /// `sent_before` may have been sent on an earlier one.
-    pub fn new(range: PacketIdRange, base: Position, sent_before: Position) -> Self {
+    pub(crate) fn new(range: PacketIdRange, base: Position, sent_before: Position) -> Self {
         Window { range, base, slots: VecDeque::new(), in_flight: 0, in_flight_qos2: 0, sent_before }
     }
 
     /// Returns the lowest position whose delivery is not complete.
-    pub fn base(&self) -> Position {
+    pub(crate) fn base(&self) -> Position {
         self.base
     }
 
     /// The next position to send.
-    pub fn next(&self) -> Position {
+    pub(crate) fn next(&self) -> Position {
         Position(self.base.0 + self.slots.len() as u64)
     }
 
@@ -131,18 +131,18 @@ impl Window {
     /// Whether another message can be sent without risking reuse of a packet identifier. This is
     /// separate from Receive Maximum: the oldest message may stay unacknowledged while later ones
     /// complete.
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.slots.len() < usize::from(self.range.span_max())
     }
 
     /// Returns the number of in-flight messages, which count against Receive Maximum.
     /// \[MQTT-4.9.0-2\]
-    pub fn in_flight(&self) -> u16 {
+    pub(crate) fn in_flight(&self) -> u16 {
         self.in_flight
     }
 
     /// Returns the number of in-flight QoS 2 messages.
-    pub fn in_flight_qos2(&self) -> u16 {
+    pub(crate) fn in_flight_qos2(&self) -> u16 {
         self.in_flight_qos2
     }
 
@@ -165,17 +165,17 @@ impl Window {
     }
 
     /// Whether `id` is in this window's packet identifier range.
-    pub fn owns(&self, id: PacketId) -> bool {
+    pub(crate) fn owns(&self, id: PacketId) -> bool {
         self.range.has(id)
     }
 
     /// Returns the packet identifier of the next queue position to send.
-    pub fn next_id(&self) -> PacketId {
+    pub(crate) fn next_id(&self) -> PacketId {
         self.range.id(self.next())
     }
 
     /// Marks the next queue position as an in-flight PUBLISH, and returns its packet identifier.
-    pub fn send_publish(&mut self, qos: QoS) -> PacketId {
+    pub(crate) fn send_publish(&mut self, qos: QoS) -> PacketId {
         self.in_flight += 1;
         if qos == QoS::ExactlyOnce {
             self.in_flight_qos2 += 1;
@@ -186,7 +186,7 @@ impl Window {
 
     /// Marks the next queue position as awaiting PUBCOMP, and returns its packet identifier. Used
     /// to resend a PUBREL that is outstanding from an earlier connection.
-    pub fn send_release(&mut self) -> PacketId {
+    pub(crate) fn send_release(&mut self) -> PacketId {
         self.in_flight += 1;
         self.in_flight_qos2 += 1;
         self.take_next(InFlight::AwaitingPubComp)
@@ -199,12 +199,12 @@ impl Window {
     }
 
     /// Handles PUBACK. Returns the position that it completes, if any.
-    pub fn on_puback(&mut self, id: PacketId) -> Option<Position> {
+    pub(crate) fn on_puback(&mut self, id: PacketId) -> Option<Position> {
         self.complete(id, |slot| slot == InFlight::AwaitingPubAck)
     }
 
     /// Handles a PUBREC with a success reason code.
-    pub fn on_pubrec(&mut self, id: PacketId) -> PubRec {
+    pub(crate) fn on_pubrec(&mut self, id: PacketId) -> PubRec {
         let Some(position) = self.range.position(id, self.base) else { return PubRec::Unknown };
         let Some((position, slot)) = self.slot(id) else {
             // The PUBREC may acknowledge a message from an earlier connection, which will be
@@ -225,13 +225,13 @@ impl Window {
 
     /// Handles a PUBREC with an error reason code. Returns the position that it completes, if any.
     /// \[MQTT-4.4.0-2\]
-    pub fn on_pubrec_error(&mut self, id: PacketId) -> Option<Position> {
+    pub(crate) fn on_pubrec_error(&mut self, id: PacketId) -> Option<Position> {
         self.complete(id, |slot| slot == InFlight::AwaitingPubRec)
     }
 
     /// Records that the client's PUBREC for `position` is committed to the log. Returns the packet
     /// identifier of the PUBREL to send.
-    pub fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
+    pub(crate) fn on_received_committed(&mut self, position: Position) -> Option<PacketId> {
         let id = self.range.id(position);
         let (found, slot) = self.slot(id)?;
         if found != position || *slot != InFlight::CommittingPubRec {
@@ -243,13 +243,13 @@ impl Window {
     }
 
     /// Handles PUBCOMP. Returns the position that it completes, if any.
-    pub fn on_pubcomp(&mut self, id: PacketId) -> Option<Position> {
+    pub(crate) fn on_pubcomp(&mut self, id: PacketId) -> Option<Position> {
         self.complete(id, |slot| slot == InFlight::AwaitingPubComp)
     }
 
     /// Whether an acknowledgement for QoS `acked_qos` mismatches the QoS of the in-flight message
     /// `id`.
-    pub fn is_qos_mismatch(&mut self, id: PacketId, acked_qos: QoS) -> bool {
+    pub(crate) fn is_qos_mismatch(&mut self, id: PacketId, acked_qos: QoS) -> bool {
         match self.slot(id) {
             Some((_, InFlight::AwaitingPubAck)) => acked_qos == QoS::ExactlyOnce,
             Some((_, InFlight::AwaitingPubRec | InFlight::CommittingPubRec | InFlight::AwaitingPubComp)) => {

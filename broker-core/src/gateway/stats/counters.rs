@@ -169,7 +169,7 @@ pub struct LeaderTotals {
 
 impl LeaderTotals {
     /// Returns the totals of one shard.
-    pub fn of(state: &ShardState) -> Self {
+    pub(crate) fn of(state: &ShardState) -> Self {
         let (sessions, messages) = state.counts();
         let (away, subscriptions, _) = state.totals();
         let retained = state.client_retained_count();
@@ -178,7 +178,7 @@ impl LeaderTotals {
 
     /// Returns the field-wise sum.
     #[must_use]
-    pub fn and(self, other: LeaderTotals) -> Self {
+    pub(crate) fn and(self, other: LeaderTotals) -> Self {
         LeaderTotals {
             shards: self.shards + other.shards,
             sessions: self.sessions + other.sessions,

@@ -21,7 +21,7 @@ use crate::view::health::Health;
 
 impl Gateway {
     /// Returns the gateway's part of the node view; the shard list is left empty.
-    pub fn view(&self) -> NodeView {
+    pub(crate) fn view(&self) -> NodeView {
         let clean = self.conns.clients().map(|(_, connected)| connected.subscriptions.len() as u64);
         NodeView {
             connections: self.conns.client_count() as u64,
@@ -46,13 +46,13 @@ impl Gateway {
 
     /// Builds a broker-generated QoS 1 message, which is also queued for disconnected durable
     /// sessions.
-    pub fn announcement(&self, topic: &TopicName, text: String) -> Message {
+    pub(crate) fn announcement(&self, topic: &TopicName, text: String) -> Message {
         let message = sys_message(topic.as_str().to_owned(), text, None);
         Message { qos: QoS::AtLeastOnce, retain: false, ..message }
     }
 
     /// Publishes the `$SYS/broker` statistics to the local clients that subscribe to them.
-    pub fn publish_broker_statistics(&mut self, totals: LeaderTotals) {
+    pub(crate) fn publish_broker_statistics(&mut self, totals: LeaderTotals) {
         self.sys.update_latest(&self.conns, &self.shared, totals);
         for (id, conn) in self.conns.iter_mut() {
             if conn.connected().is_some_and(|connected| !connected.cold.sys_filters.is_empty()) {

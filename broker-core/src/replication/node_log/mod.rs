@@ -91,7 +91,7 @@ impl NodeLog {
     ///
     /// # Errors
     /// As [`NodeLog::open`].
-    pub fn open_as(
+    pub(crate) fn open_as(
         max_level: FeatureLevel,
         recovered: &Recovered,
         now: Instant,
@@ -118,12 +118,12 @@ impl NodeLog {
 
     /// The node's boot epoch: the number of process starts with this data directory. 0 before the
     /// first start.
-    pub fn boot_epoch(&self) -> u64 {
+    pub(crate) fn boot_epoch(&self) -> u64 {
         self.node.boot_epoch
     }
 
     /// Appends a record that changes no state: it stores the current boot epoch again.
-    pub fn append_noop(&mut self) -> Lsn {
+    pub(crate) fn append_noop(&mut self) -> Lsn {
         self.push(&Body::BootEpoch(self.node.boot_epoch))
     }
 
@@ -244,7 +244,7 @@ impl NodeLog {
     }
 
     /// Bytes of records since the last call of [`NodeLog::take_write`].
-    pub fn unwritten_bytes(&self) -> u64 {
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
         self.unwritten_bytes
     }
 
@@ -263,7 +263,7 @@ impl NodeLog {
     ///
     /// # Panics
     /// As [`NodeLog::snapshot`].
-    pub fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> NodeSnapshot {
+    pub(crate) fn begin_snapshot(&mut self, replicas: BTreeMap<ShardId, Replica>) -> NodeSnapshot {
         assert!(self.unwritten.is_empty(), "take the pending write before starting a snapshot");
         self.log_bytes = 0;
         // Keep the votes of removed replicas, because the snapshot replaces the records that store them.
@@ -272,7 +272,7 @@ impl NodeLog {
     }
 
     /// Returns the ID of the data directory. If there is none yet, records `new_id` as the ID.
-    pub fn data_dir_id(&mut self, new_id: u64) -> u64 {
+    pub(crate) fn data_dir_id(&mut self, new_id: u64) -> u64 {
         if self.node.data_dir_id.is_none() {
             self.node.data_dir_id = Some(new_id);
             self.push(&Body::DataDirId(new_id));
@@ -285,7 +285,7 @@ impl NodeLog {
     ///
     /// # Errors
     /// If the peer cannot be that member. Nothing is recorded in that case.
-    pub fn record_introduction(
+    pub(crate) fn record_introduction(
         &mut self,
         member: NodeId,
         introduction: Introduction,
@@ -350,19 +350,19 @@ impl NodeLog {
 
     /// For each shard, the last recorded offset between this node's wall clock and the shard's
     /// clock for session and message expiry. A missing shard has offset 0.
-    pub fn clocks(&self) -> &BTreeMap<ShardId, ClockOffset> {
+    pub(crate) fn clocks(&self) -> &BTreeMap<ShardId, ClockOffset> {
         &self.node.clocks
     }
 
     /// Records each shard's offset from this node's wall clock, replacing all previous offsets.
-    pub fn set_clocks(&mut self, clocks: BTreeMap<ShardId, ClockOffset>) {
+    pub(crate) fn set_clocks(&mut self, clocks: BTreeMap<ShardId, ClockOffset>) {
         self.push(&Body::Clocks(clocks.clone()));
         self.node.clocks = clocks;
     }
 
     /// Records this node's current copy of the cluster directory: the members and their replica
     /// assignments.
-    pub fn directory(&mut self, directory: &Directory) {
+    pub(crate) fn directory(&mut self, directory: &Directory) {
         let earlier = self.node.directory.replace(directory.clone());
         if let Some(update) =
             earlier.and_then(|earlier| directory.update_since(earlier.settings().revision()))
@@ -378,13 +378,13 @@ impl NodeLog {
 
     /// Records the removal of this node's replica of `group`. Its hard state `hard` is kept, so
     /// that a later replica cannot vote twice in a term.
-    pub fn remove_replica(&mut self, group: ShardId, hard: HardState) {
+    pub(crate) fn remove_replica(&mut self, group: ShardId, hard: HardState) {
         self.node.removed_replicas.insert(group, hard);
         self.push(&Body::ReplicaRemoved { group });
     }
 
     /// The hard state of this node's removed replica of `group`, or the default if there is none.
-    pub fn voted(&self, group: ShardId) -> HardState {
+    pub(crate) fn voted(&self, group: ShardId) -> HardState {
         self.node.removed_replicas.get(&group).copied().unwrap_or_default()
     }
 

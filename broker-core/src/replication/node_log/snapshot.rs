@@ -53,12 +53,12 @@ pub struct NodeSnapshot {
 
 impl NodeSnapshot {
     /// The last WAL record covered by the snapshot.
-    pub fn upto(&self) -> Lsn {
+    pub(crate) fn upto(&self) -> Lsn {
         self.upto
     }
 
     /// Adds the missing shard states and encodes the complete snapshot.
-    pub fn complete(mut self, states: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
+    pub(crate) fn complete(mut self, states: impl IntoIterator<Item = (ShardId, Vec<Bytes>)>) -> Snapshot {
         for (group, state) in states {
             if let Some(replica) = self.node_state.replicas.get_mut(&group) {
                 replica.machine = state;

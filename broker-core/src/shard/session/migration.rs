@@ -33,7 +33,7 @@ impl MigrationChunk {
     /// Sets the publisher of each message that came directly from a client to `name`, the client
     /// identifier of the source node. Other nodes may already have received these messages, and a
     /// message whose publisher is a node is treated as already forwarded.
-    pub fn set_origin(&mut self, name: &ByteString) {
+    pub(crate) fn set_origin(&mut self, name: &ByteString) {
         for message in self.messages.iter_mut().filter(|message| !is_node(&message.publisher)) {
             Rc::make_mut(message).publisher = name.clone();
         }
@@ -69,7 +69,7 @@ impl MigrationChunk {
 
     /// Converts the messages' expiry times from the source node's clock to this node's clock.
     /// `theirs` and `ours` are readings of the two clocks at the same instant.
-    pub fn set_clock(&mut self, theirs: WallTime, ours: WallTime) {
+    pub(crate) fn set_clock(&mut self, theirs: WallTime, ours: WallTime) {
         for message in &mut self.messages {
             if let Some(at) = message.expires_at {
                 let left = at.saturating_since(theirs);

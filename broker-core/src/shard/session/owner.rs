@@ -21,7 +21,7 @@ impl Empty for Owner {
 
 impl Owner {
     /// The owner for a client that connects with this user name.
-    pub fn of(user_name: Option<&ByteString>) -> Self {
+    pub(crate) fn of(user_name: Option<&ByteString>) -> Self {
         user_name.map_or(Owner::Anonymous, |name| Owner::User(name.clone()))
     }
 }
@@ -48,7 +48,7 @@ pub struct Claim {
 
 impl Claim {
     /// Whether the user may attach to a session that belongs to `owner`.
-    pub fn covers(&self, owner: &Owner) -> bool {
+    pub(crate) fn covers(&self, owner: &Owner) -> bool {
         self.user == *owner || (self.takes_anonymous && *owner == Owner::Anonymous)
     }
 }

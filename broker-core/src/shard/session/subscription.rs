@@ -24,7 +24,7 @@ impl Subscription {
     /// Whether `message` must be withheld from the subscriber `client_id` although the filter
     /// matches. For a client, this implements No Local. For a peer node, the routing strategy decides.
     /// A copy for a shared subscription is withheld from both.
-    pub fn excludes(&self, client_id: &str, message: &Message) -> bool {
+    pub(crate) fn excludes(&self, client_id: &str, message: &Message) -> bool {
         if Audience::of(message) == Audience::Group {
             return true;
         }
@@ -41,7 +41,7 @@ impl Subscription {
     /// Whether a subscription held by a peer node wants only retained messages. Such a subscription
     /// is marked by a cleared No Local flag. The flag has no other use for a peer node, which never
     /// receives its own messages anyway.
-    pub fn is_for_retained(&self) -> bool {
+    pub(crate) fn is_for_retained(&self) -> bool {
         !self.options.no_local
     }
 }

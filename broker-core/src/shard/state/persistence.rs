@@ -275,7 +275,7 @@ impl ShardState {
     }
 
     /// Estimates the size of a snapshot in bytes.
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         // Approximate overhead per session, excluding strings.
         const SESSION_BYTES: u64 = 256;
         let Topics { messages, participants, .. } = &self.topics;

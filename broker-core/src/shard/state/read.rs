@@ -49,17 +49,17 @@ impl ShardState {
 
     /// The owner of a session; `None` if it was created before sessions had owners and has not been
     /// claimed since.
-    pub fn owner(&self, session: Incarnation) -> Option<&Owner> {
+    pub(crate) fn owner(&self, session: Incarnation) -> Option<&Owner> {
         self.sessions.owner(session)
     }
 
     /// The owner of the session of `client_id`, if that owner prevents `claim` from attaching.
-    pub fn conflicting_owner(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
+    pub(crate) fn conflicting_owner(&self, client_id: &str, claim: &Claim) -> Option<&Owner> {
         self.sessions.conflicting_owner(client_id, claim)
     }
 
     /// The offset of the node's wall clock, as last recorded.
-    pub fn clock(&self) -> ClockOffset {
+    pub(crate) fn clock(&self) -> ClockOffset {
         self.context.clock
     }
 
@@ -102,7 +102,7 @@ impl ShardState {
     }
 
     /// The number of disconnected sessions, of subscriptions, and of retained messages.
-    pub fn totals(&self) -> (usize, usize, usize) {
+    pub(crate) fn totals(&self) -> (usize, usize, usize) {
         let disconnected = self.sessions.records().values().filter(|record| record.gateway.is_none()).count();
         let subscriptions = self.sessions.records().values().map(|record| record.subscriptions.len()).sum();
         (disconnected, subscriptions, self.topics.retained.by_topic().len())
@@ -147,7 +147,7 @@ impl ShardState {
 
     /// Like [`ShardState::has_queueing_subscriber`] for the message's topic, but ignores
     /// subscriptions that exclude this message, such as by No Local.
-    pub fn must_queue(&self, message: &Message) -> bool {
+    pub(crate) fn must_queue(&self, message: &Message) -> bool {
         self.topics.has_queueing_subscriber(&message.topic, |session, subscription| {
             !self.topics.participants.excludes(session, subscription, message)
         }) || (message.queues_qos0() && self.topics.participants.any_route(&message.topic, |_, _| true))
@@ -156,7 +156,12 @@ impl ShardState {
     /// Delivers a message without queueing it (it was published or is subscribed to with QoS 0) to
     /// the matching sessions of this shard, and returns whether any matched. `rotation` is a
     /// counter that selects the member of each shared subscription.
-    pub fn route_volatile(&self, message: &Rc<Message>, rotation: u64, deliver: impl FnMut(Effect)) -> bool {
+    pub(crate) fn route_volatile(
+        &self,
+        message: &Rc<Message>,
+        rotation: u64,
+        deliver: impl FnMut(Effect),
+    ) -> bool {
         self.topics.route_volatile(message, rotation, deliver)
     }
 
@@ -197,14 +202,14 @@ impl ShardState {
     }
 
     /// The gateways whose clean sessions subscribe to `topic`, in ascending order.
-    pub fn subscriber_gateways(&self, topic: &TopicName) -> Vec<GatewayId> {
+    pub(crate) fn subscriber_gateways(&self, topic: &TopicName) -> Vec<GatewayId> {
         self.topics.hubs.subscribers(topic)
     }
 
     /// Like [`ShardState::subscriber_gateways`], for a publish that is to bypass the log. `None` if
     /// it cannot, because a durable session or a shared subscription also matches, or because a cursor must
     /// deliver the topic's retained message first.
-    pub fn unlogged_recipients(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
+    pub(crate) fn unlogged_recipients(&self, topic: &TopicName) -> Option<Vec<GatewayId>> {
         let needs_log =
             self.topics.participants.any_route(topic, |_, _| true) || self.topics.shared.matches(topic);
         (!needs_log && !self.topics.is_retained_pending(topic)).then(|| self.subscriber_gateways(topic))
@@ -212,14 +217,18 @@ impl ShardState {
 
     /// The unlogged publish ID of the message at a hub queue position, if it may already have been
     /// delivered without a log entry.
-    pub fn unlogged_publish_id(&self, gateway: GatewayId, position: Position) -> Option<UnloggedPublishId> {
+    pub(crate) fn unlogged_publish_id(
+        &self,
+        gateway: GatewayId,
+        position: Position,
+    ) -> Option<UnloggedPublishId> {
         let ids = self.topics.hubs.unlogged_ids();
         if ids.is_empty() { None } else { ids.get(&(gateway, position)).copied() }
     }
 
     /// Whether requests from this connection are accepted: it is not fenced by a newer epoch, and
     /// its session has not ended.
-    pub fn admits(&self, session: Attachment) -> bool {
+    pub(crate) fn admits(&self, session: Attachment) -> bool {
         if self.context.is_home_of(session.incarnation) {
             self.sessions.is_current(session)
         } else {
@@ -243,7 +252,7 @@ impl ShardState {
 
     /// Connected sessions whose expiry or will delay starts at disconnect. While there are any, the
     /// log needs regular entries, from which recovery can estimate the time of a crash.
-    pub fn timed_sessions(&self) -> impl ExactSizeIterator<Item = Incarnation> {
+    pub(crate) fn timed_sessions(&self) -> impl ExactSizeIterator<Item = Incarnation> {
         self.sessions.timed().iter().copied()
     }
 
@@ -279,7 +288,7 @@ impl ShardState {
     /// holds if it only connects or disconnects a clean session that has no will and no queue. Only
     /// that client can observe the effect, and a crash closes the connection, so the recovered
     /// state is the same whether or not the entry survived.
-    pub fn allows_lazy_commit(&self, op: &Op, at: WallTime) -> bool {
+    pub(crate) fn allows_lazy_commit(&self, op: &Op, at: WallTime) -> bool {
         // Applying any entry also processes expired deadlines, whose effects must be durable.
         if self.next_deadline().is_some_and(|due| due <= at.max(self.context.time)) {
             return false;

@@ -24,7 +24,7 @@ fn system_topics() -> TopicFilter {
 impl ShardState {
     /// The shard's totals. Replication lag is left unset, because only the leader's Raft group
     /// knows it.
-    pub fn view(&self) -> ShardStats {
+    pub(crate) fn view(&self) -> ShardStats {
         let (mut sessions, mut away, mut subscriptions) = (0, 0, 0);
         for record in self.client_sessions() {
             sessions += 1;
@@ -64,7 +64,7 @@ impl ShardState {
     }
 
     /// The queue that is nearest to its limits, if any has messages.
-    pub fn fullest(&self) -> Option<FullestQueue> {
+    pub(crate) fn fullest(&self) -> Option<FullestQueue> {
         let percent =
             |part: u64, whole: u64| part.saturating_mul(100).checked_div(whole).unwrap_or(100).min(100);
         let waiting = self
@@ -84,7 +84,10 @@ impl ShardState {
 
     /// The sessions whose home is this shard, and other sessions with messages queued here,
     /// filtered by `query`.
-    pub fn sessions_view<'m>(&'m self, query: &'m ListQuery) -> impl Iterator<Item = SessionView> + 'm {
+    pub(crate) fn sessions_view<'m>(
+        &'m self,
+        query: &'m ListQuery,
+    ) -> impl Iterator<Item = SessionView> + 'm {
         let own = self.client_sessions().filter(|record| query.includes([&*record.client_id]));
         let own = own.map(|record| {
             let participant = self.topics.participants.by_session().get(&record.incarnation);
@@ -112,7 +115,10 @@ impl ShardState {
 
     /// The retained messages whose topic or publisher matches `query`. Those under `$SYS` appear
     /// only in a search, so that the unfiltered list agrees with the count of retained messages.
-    pub fn retained_view<'m>(&'m self, query: &'m ListQuery) -> impl Iterator<Item = RetainedView> + 'm {
+    pub(crate) fn retained_view<'m>(
+        &'m self,
+        query: &'m ListQuery,
+    ) -> impl Iterator<Item = RetainedView> + 'm {
         let hidden = query.search.is_empty().then(system_topics);
         let shown = self
             .topics
@@ -131,7 +137,7 @@ impl ShardState {
     }
 
     /// The filters of the shard's own sessions, one for each subscription.
-    pub fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
+    pub(crate) fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
         self.client_sessions().flat_map(|record| record.subscriptions.keys())
     }
 

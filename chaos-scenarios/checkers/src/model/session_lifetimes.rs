@@ -10,7 +10,7 @@ use super::connections::Conn;
 use super::fault_timeline::{FaultTimeline, LATE_DETACH};
 use super::{LifetimeId, RecordIndex};
 use broker_core::ids::ConnId;
-use broker_core::time::{Duration, Instant};
+use broker_core::time::Duration;
 use sim::history::{ClientNo, History, What};
 use std::collections::BTreeMap;
 

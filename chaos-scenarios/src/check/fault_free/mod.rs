@@ -79,7 +79,7 @@ impl Check {
     }
 
     /// The check and its seed that a campaign on `architecture` runs after its run with `seed`.
-    pub fn scheduled(architecture: &'static Architecture, seed: u64) -> Option<(Check, u64)> {
+    pub(crate) fn scheduled(architecture: &'static Architecture, seed: u64) -> Option<(Check, u64)> {
         // Each check has a period, and a remainder that no other check has.
         let schedule: &[(Kind, u64, u64)] = match architecture.kind {
             // Single-node scenarios are cheaper, so a campaign runs twice as many of them between two checks.
@@ -115,12 +115,12 @@ impl Check {
     }
 
     /// Runs the workload whose instructions are counted, and returns the names of its phases.
-    pub fn run_workload(self, size: usize) -> Vec<&'static str> {
+    pub(crate) fn run_workload(self, size: usize) -> Vec<&'static str> {
         cost::instructions::run_workload(self.architecture.kind, size)
     }
 
     /// Turns the passing `trial` of a campaign into a failure of this check with `seed`.
-    pub fn failure(self, seed: u64, violation: String, trial: Trial) -> Trial {
+    pub(crate) fn failure(self, seed: u64, violation: String, trial: Trial) -> Trial {
         let (_, number, name) = self.kind.names();
         let because = Violation {
             what: violation,

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The number of runs that each pair needs in a campaign of 1,500 seeds.
-pub const RUNS_MIN: u64 = 5;
+pub(crate) const RUNS_MIN: u64 = 5;
 
 /// The most pairs below [`RUNS_MIN`] that a summary lists.
 const LISTED_MAX: usize = 40;
@@ -102,7 +102,7 @@ pub(crate) fn describe(coverage: &Coverage, lists_all: bool) -> String {
 }
 
 /// The runs of all pairs, as the lower half of a matrix, in blocks that fit a terminal.
-pub fn matrix(coverage: &Coverage) -> String {
+pub(crate) fn matrix(coverage: &Coverage) -> String {
     if coverage.effects.is_empty() {
         return "\nno pairs: they are counted for simulated clusters, as in `chaos run --cluster`\n"
             .to_owned();

@@ -81,7 +81,7 @@ impl Account {
     /// creates. Appends the trace's summary to the message of [`Trial::finding`], and strips the earlier
     /// diagnostic suffix from all violations. Returns `None`, and leaves `trial` unchanged, if the run cannot
     /// be traced.
-    pub fn attach(
+    pub(crate) fn attach(
         trial: &mut Trial,
         scenario: &Scenario,
         outcome: &Outcome,

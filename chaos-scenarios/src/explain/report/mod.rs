@@ -108,7 +108,7 @@ impl Report<'_> {
 
     /// The reason for the failure, and the few records that led to it, as clients and nodes saw
     /// them.
-    pub fn account(&self) -> String {
+    pub(crate) fn account(&self) -> String {
         let model = Model::new(self.scenario, &self.outcome.history);
         let mut text = format!("because {}\n", self.because());
         for (number, place) in causes::of(&model, self.trial).into_iter().enumerate() {

@@ -67,7 +67,7 @@ pub fn shrink(case: &Case, jobs: usize, on_progress: &dyn Fn(Size, usize)) -> Op
 }
 
 /// Like [`shrink`], but stops once `should_continue` returns false, with the smallest case so far.
-pub fn shrink_while(
+pub(crate) fn shrink_while(
     case: &Case,
     jobs: usize,
     on_progress: &dyn Fn(Size, usize),

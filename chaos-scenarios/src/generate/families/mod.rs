@@ -243,17 +243,17 @@ impl ScenarioFamily {
     }
 
     /// The known limitations of the family's architecture.
-    pub fn shortcomings(&self) -> &'static [Shortcoming] {
+    pub(crate) fn shortcomings(&self) -> &'static [Shortcoming] {
         self.shortcomings
     }
 
     /// The same family, without exemptions for the known limitations of its architecture.
-    pub fn without_excuses(&self) -> Self {
+    pub(crate) fn without_excuses(&self) -> Self {
         ScenarioFamily { shortcomings: &[], ..*self }
     }
 
     /// Whether it is a family for clusters.
-    pub fn is_of_cluster(&self) -> bool {
+    pub(crate) fn is_of_cluster(&self) -> bool {
         cluster::all().iter().chain([&general::CLUSTER_BASE_SWARM]).any(|family| family.name == self.name)
     }
 
@@ -304,7 +304,7 @@ impl ScenarioFamily {
     }
 
     /// Whether the checker of this invariant may be inconclusive, because the family allows data loss.
-    pub fn leaves_open(&self, number: u8) -> bool {
+    pub(crate) fn leaves_open(&self, number: u8) -> bool {
         // These invariants can be decided despite data loss: acknowledgements, flags, flow control, access
         // and limits.
         const ALWAYS_DECIDED: [u8; 9] = [9, 10, 11, 12, 14, 33, 36, 39, 40];

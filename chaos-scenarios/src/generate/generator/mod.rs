@@ -107,7 +107,7 @@ fn base_scenario(seed: u64) -> Scenario {
 }
 
 /// Any base scenario for a single node.
-pub fn swarm() -> impl Strategy<Value = Scenario> {
+pub(crate) fn swarm() -> impl Strategy<Value = Scenario> {
     (profile(), families(), node(), latency(), 2..=6_usize).prop_flat_map(
         |(profile, families, node, latency_us, count)| {
             let faults = prop::collection::vec(fault(families, count), 0..=8);

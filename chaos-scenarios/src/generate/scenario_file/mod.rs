@@ -125,12 +125,12 @@ impl ScenarioFile {
     }
 
     /// The scenario for `seed`.
-    pub fn scenario(&self, seed: u64) -> Scenario {
+    pub(crate) fn scenario(&self, seed: u64) -> Scenario {
         self.document.scenario(seed)
     }
 
     /// Messages about valid settings that are probably unintended, such as a fault that never begins.
-    pub fn warnings(&self) -> &[String] {
+    pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
@@ -159,7 +159,7 @@ impl ScenarioFile {
 ///
 /// # Errors
 /// If the text would not load back as the same scenario, for example because it exceeds a limit.
-pub fn to_toml(scenario: &Scenario, mistake: SeededBug) -> Result<String, String> {
+pub(crate) fn to_toml(scenario: &Scenario, mistake: SeededBug) -> Result<String, String> {
     let mut fields = Fields::writer();
     Document::new(scenario.clone(), mistake).visit(&mut fields);
     let text = fields.text();

@@ -17,11 +17,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The default number of runs in each checkpoint.
-pub const PIECE_RUNS: usize = 1_000;
+pub(crate) const PIECE_RUNS: usize = 1_000;
 
 /// The directory and the settings of a resumable campaign.
 #[derive(Debug)]
-pub struct Checkpoints<'a> {
+pub(crate) struct Checkpoints<'a> {
     /// The directory. It is created if necessary.
     pub directory: &'a Path,
     /// The number of runs in each checkpoint. At least 1.
@@ -67,7 +67,7 @@ impl Checkpoints<'_> {
     /// # Errors
     /// If the directory cannot be read or written, or if a checkpoint is damaged or belongs to
     /// another build or campaign. All checkpoints are verified before the first new run.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         tasks: &[Task],
         jobs: usize,

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::{Xxh64, xxh64};
 
 /// The key of `--seeded-bug` in [`Manifest::options`]. Released result files use the option's former name.
-pub const SEEDED_BUG_KEY: &str = "mistake";
+pub(crate) const SEEDED_BUG_KEY: &str = "mistake";
 
 /// The build and the parameters, which all parts of a campaign share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ impl Manifest {
     ///
     /// # Errors
     /// If the executable cannot be read.
-    pub fn of_this_build() -> io::Result<Self> {
+    pub(crate) fn of_this_build() -> io::Result<Self> {
         // This link still leads to the running executable after a rebuild has replaced the file.
         let link = PathBuf::from("/proc/self/exe");
         let build = hash_file(&if link.exists() { link } else { std::env::current_exe()? })?;
@@ -61,7 +61,7 @@ impl Manifest {
     }
 
     /// Describes how the executables differ from those of `other`, as `OURS and THEIRS`.
-    pub fn build_difference(&self, other: &Manifest) -> Option<String> {
+    pub(crate) fn build_difference(&self, other: &Manifest) -> Option<String> {
         if self.build != other.build {
             return Some(format!("chaos {} and {}", self.build, other.build));
         }
@@ -70,7 +70,7 @@ impl Manifest {
     }
 
     /// Describes each parameter that differs from `other`, as `NAME: OURS and THEIRS`.
-    pub fn parameter_differences(&self, other: &Manifest) -> Vec<String> {
+    pub(crate) fn parameter_differences(&self, other: &Manifest) -> Vec<String> {
         let names: BTreeSet<&String> = self.options.keys().chain(other.options.keys()).collect_btree();
         let sweeps = [self, other].map(|manifest| manifest.sweep.join(" "));
         let options = names
@@ -90,17 +90,17 @@ impl Manifest {
     }
 
     /// The value of an option, unless it has its default.
-    pub fn option(&self, name: &str) -> Option<&str> {
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
         self.options.get(name).map(String::as_str)
     }
 
     /// The hash of the scenario file.
-    pub fn scenario_hash(&self) -> Option<&str> {
+    pub(crate) fn scenario_hash(&self) -> Option<&str> {
         self.scenario_file.as_ref().map(|file| file.hash.as_str())
     }
 
     /// The shell command that runs the whole campaign, followed by `extra` arguments.
-    pub fn command(&self, extra: &[String]) -> String {
+    pub(crate) fn command(&self, extra: &[String]) -> String {
         let mut words = vec!["chaos".to_owned()];
         if self.sweep.is_empty() {
             words.push("run".to_owned());
@@ -142,7 +142,7 @@ impl fmt::Display for Part {
 ///
 /// # Errors
 /// If the file cannot be read. The message names the file.
-pub fn hash_file(path: &Path) -> io::Result<String> {
+pub(crate) fn hash_file(path: &Path) -> io::Result<String> {
     let read = || {
         let mut file = BufReader::with_capacity(1 << 16, File::open(path)?);
         let mut hasher = Xxh64::new(0);

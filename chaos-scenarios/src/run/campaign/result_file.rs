@@ -34,7 +34,7 @@ impl Provenance {
 
 /// A file that `chaos run --json` or `chaos merge --json` wrote.
 #[derive(Debug)]
-pub struct ResultFile {
+pub(crate) struct ResultFile {
     /// The results.
     pub summary: Summary,
     /// `None` in the files of older versions.
@@ -47,7 +47,7 @@ impl ResultFile {
     /// # Errors
     /// If the file is unreadable, truncated, damaged or of another kind. The message continues a
     /// sentence that starts with the file's name.
-    pub fn load(path: &Path) -> Result<Self, String> {
+    pub(crate) fn load(path: &Path) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Header {
             campaign: Option<Provenance>,
@@ -65,7 +65,7 @@ impl ResultFile {
     ///
     /// # Errors
     /// If a value has no JSON form.
-    pub fn render(summary: &Summary, provenance: Option<&Provenance>) -> serde_json::Result<String> {
+    pub(crate) fn render(summary: &Summary, provenance: Option<&Provenance>) -> serde_json::Result<String> {
         #[derive(Serialize)]
         struct Diagnosed<'a> {
             story: &'a str,

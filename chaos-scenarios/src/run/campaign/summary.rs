@@ -113,7 +113,7 @@ impl Summary {
 
     /// The last line of a campaign that ends at the first failure. It also names the failed run and
     /// the invariants that this run violated, the root cause first.
-    pub fn line_until_failure(&self) -> String {
+    pub(crate) fn line_until_failure(&self) -> String {
         let Some(first) = self.failures.first() else {
             // The latency bound fails for the whole campaign, so print the number of runs in place of a seed.
             let latency =

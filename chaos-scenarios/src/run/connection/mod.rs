@@ -73,7 +73,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the TCP connection or the TLS handshake fails.
-    pub async fn open(dialer: &Dialer, address: &Address, connect: Connect) -> Result<Self, Error> {
+    pub(crate) async fn open(dialer: &Dialer, address: &Address, connect: Connect) -> Result<Self, Error> {
         let mut client = MqttClient::new(dialer.dial(address).await?, connect.version);
         // Set no Maximum Packet Size: the broker would silently skip larger messages.
         client.queue(&dialer.with_login(Connect { keep_alive_s: KEEP_ALIVE_S, ..connect }));
@@ -91,7 +91,7 @@ impl Connection {
     }
 
     /// Queues a SUBSCRIBE with the packet identifier 1.
-    pub fn queue_subscribe(&mut self, filters: &[&str], options: SubscriptionOptions) {
+    pub(crate) fn queue_subscribe(&mut self, filters: &[&str], options: SubscriptionOptions) {
         self.queue(&subscribe_packet(filters.iter().copied(), options));
     }
 
@@ -120,7 +120,7 @@ impl Connection {
 
     /// Sends DISCONNECT, and waits until the connection ends. Closing first could reset the connection, and
     /// discard the last acknowledgements.
-    pub async fn close(mut self) {
+    pub(crate) async fn close(mut self) {
         if self.client.send_disconnect().await.is_ok() {
             self.client.wait_until_closed().await;
         }

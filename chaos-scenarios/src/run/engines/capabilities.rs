@@ -80,7 +80,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
 
 impl Engine {
     /// Whether this engine can inject the fault.
-    pub fn can(self, kind: &FaultKind) -> bool {
+    pub(crate) fn can(self, kind: &FaultKind) -> bool {
         self == Engine::Des
             || engines(kind).contains(&self) && (self != Engine::Process || host_supports(kind))
     }

@@ -52,7 +52,7 @@ pub enum Engine {
 
 impl Engine {
     /// All engines.
-    pub const ALL: [Engine; 4] = [Engine::Des, Engine::Turmoil, Engine::Madsim, Engine::Process];
+    pub(crate) const ALL: [Engine; 4] = [Engine::Des, Engine::Turmoil, Engine::Madsim, Engine::Process];
 
     /// The engine's name on the command line.
     pub const fn name(self) -> &'static str {
@@ -81,7 +81,7 @@ impl Engine {
     }
 
     /// The command that replays a run.
-    pub fn replay(self, trial: &Trial) -> String {
+    pub(crate) fn replay(self, trial: &Trial) -> String {
         let option = if self == Engine::Des { String::new() } else { format!("--engine {} ", self.name()) };
         format!("{} replay {option}{} {}", crate::program::name(), trial.story, trial.seed)
     }
@@ -93,7 +93,7 @@ impl Engine {
 
     /// Whether this build contains the engine. In a madsim build, madsim replaces libraries that
     /// `Turmoil` and `Process` need.
-    pub const fn is_here(self) -> bool {
+    pub(crate) const fn is_here(self) -> bool {
         match self {
             Engine::Des => true,
             Engine::Turmoil | Engine::Process => cfg!(not(madsim)),

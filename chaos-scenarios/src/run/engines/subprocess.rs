@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// The `chaos` subcommand that executes one run and prints its [`RunReport`] for the parent process.
-pub const SUBCOMMAND: &str = "perform";
+pub(crate) const SUBCOMMAND: &str = "perform";
 
 /// The result of a run, as a subprocess reports it.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub struct RunReport {
 
 impl RunReport {
     /// Checks the outcome of a run of `family` and builds its report.
-    pub fn of(family: &ScenarioFamily, scenario: &Scenario, outcome: Outcome) -> Self {
+    pub(crate) fn of(family: &ScenarioFamily, scenario: &Scenario, outcome: Outcome) -> Self {
         RunReport {
             trial: trial::judge(family, scenario, &outcome),
             promised: promised(&outcome.history),
@@ -40,7 +40,7 @@ impl RunReport {
     ///
     /// # Errors
     /// If serialization fails, which no known report causes.
-    pub fn to_line(&self) -> serde_json::Result<String> {
+    pub(crate) fn to_line(&self) -> serde_json::Result<String> {
         serde_json::to_string(&(&self.trial, &self.promised, &self.lines))
     }
 
@@ -71,7 +71,7 @@ pub fn run(
 ///
 /// # Errors
 /// As for [`run`].
-pub fn run_with(
+pub(crate) fn run_with(
     program: &Path,
     engine: Engine,
     family: &ScenarioFamily,

@@ -99,7 +99,7 @@ pub struct Attempt {
 
 impl Attempt {
     /// Explains the most severe violation, if there is one.
-    pub fn account(&self) -> Option<String> {
+    pub(crate) fn account(&self) -> Option<String> {
         let trial = Trial { crash: None, ..self.trial.clone() };
         let Attempt { scenario, outcome, .. } = self;
         let report = Report { scenario, outcome, trial: &trial, reduced: None, replay: "", commit: None };

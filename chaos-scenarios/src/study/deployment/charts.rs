@@ -1,7 +1,7 @@
 //! The questions that a user has about a deployment.
 
 use super::{Comparison, Row};
-use crate::study::experiment::{Chart, Estimated, Metric, Question, Table, Variant, estimates};
+use crate::study::experiment::{Estimated, Metric, Question, Table, Variant, estimates};
 
 const QUESTIONS: [Question; 12] = [
     (
@@ -67,15 +67,9 @@ const QUESTIONS: [Question; 12] = [
     ),
 ];
 
-/// All questions, with a figure for each architecture and deployment.
-pub fn charts(rows: &[Row]) -> Vec<Chart> {
-    let rows: Vec<_> = rows.iter().map(|row| Estimated::new(row.clone(), &[])).collect();
-    tables(&rows.iter().collect::<Vec<_>>()).into_iter().map(Table::into_chart).collect()
-}
-
 impl Comparison {
     /// All tables that the results can fill.
-    pub fn tables(&self) -> Vec<Table> {
+    pub(crate) fn tables(&self) -> Vec<Table> {
         tables(&self.0.iter().map(|entry| &entry.estimated).collect::<Vec<_>>())
     }
 }

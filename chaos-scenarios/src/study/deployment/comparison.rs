@@ -109,7 +109,7 @@ impl Request {
 
 impl Comparison {
     /// The heading and the text of each verdict.
-    pub fn verdicts(&self) -> Vec<(String, String)> {
+    pub(crate) fn verdicts(&self) -> Vec<(String, String)> {
         let verdict = |entry: &Entry| {
             Some((format!("Verdict for {}", entry.estimated.row.case()), entry.verdict.clone()?))
         };
@@ -120,7 +120,7 @@ impl Comparison {
     ///
     /// # Errors
     /// If a row cannot be serialized.
-    pub fn to_json(&self) -> Result<String, String> {
+    pub(crate) fn to_json(&self) -> Result<String, String> {
         json_lines(&self.0)
     }
 }

@@ -20,7 +20,7 @@ const SECONDS_MAX: u64 = 3_600;
 const MESSAGES_MAX: f64 = 2_000_000.0;
 
 /// A deployment: its nodes and its groups of clients.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Deployment {
     /// The name. Defaults to the file's name.
@@ -115,7 +115,7 @@ fn default_keep_alive_s() -> u16 {
 
 impl Clients {
     /// Whether messages wait for a client that is away.
-    pub fn keeps_session(&self) -> bool {
+    pub(crate) fn keeps_session(&self) -> bool {
         match self.session {
             Session::Usual => !self.subscribe.is_empty(),
             Session::Kept => true,
@@ -177,7 +177,7 @@ impl Deployment {
     }
 
     /// How many clients there are.
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.clients.iter().map(|kind| kind.count).sum()
     }
 

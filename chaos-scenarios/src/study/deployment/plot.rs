@@ -13,17 +13,11 @@ const PANELS: [(Metric, &str, Scale); 4] = [
     (Metric::UndeliveredPercent, "undelivered, QoS 1 and 2, %", Scale::Linear),
 ];
 
-/// Renders the first deployment in `rows` as SVG, with logarithmic axes.
-///
-/// # Errors
-/// If that deployment was not run with at least two different client counts.
-pub fn plot(rows: &[Row]) -> Result<String, String> {
-    let rows: Vec<_> = rows.iter().map(|row| Estimated::new(row.clone(), &[])).collect();
-    draw(&rows.iter().collect::<Vec<_>>())
-}
-
 impl Comparison {
-    /// Like [`plot`], with the means and confidence intervals over all seeds.
+    /// Renders the first deployment as SVG, with logarithmic axes and confidence intervals.
+    ///
+    /// # Errors
+    /// If that deployment was not run with at least two different client counts.
     pub(crate) fn plot(&self) -> Result<String, String> {
         draw(&self.0.iter().map(|entry| &entry.estimated).collect::<Vec<_>>())
     }

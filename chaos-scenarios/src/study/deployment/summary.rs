@@ -27,17 +27,17 @@ struct Summary {
 
 impl Comparison {
     /// The results for a terminal.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         self.format(Summary::text)
     }
 
     /// The results as Markdown.
-    pub fn markdown(&self) -> String {
+    pub(crate) fn markdown(&self) -> String {
         self.format(Summary::markdown)
     }
 
     /// The results as a page for a browser, followed by a chart of each metric.
-    pub fn html(&self, command: &str) -> String {
+    pub(crate) fn html(&self, command: &str) -> String {
         Table::html(&self.tables(), &self.format(Summary::html), command)
     }
 

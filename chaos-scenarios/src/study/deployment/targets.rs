@@ -4,7 +4,7 @@ use crate::study::experiment::FaultClass;
 use serde::Deserialize;
 
 /// The user's requirements. `docs/guide/site-model.md` defines each.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Targets {
     pub(super) failures: Vec<FaultClass>,

@@ -1,4 +1,4 @@
-use super::{Case, Comparison, Deployment, Request, Row, architectures, charts, compare, plot, simulate};
+use super::{Case, Comparison, Deployment, Request, Row, simulate, simulate_once};
 use crate::study::experiment::{Metric, Variant, calibrated_costs};
 use std::collections::BTreeMap;
 
@@ -32,8 +32,12 @@ fn with_late_sensors() -> String {
 
 fn run(text: &str, name: &str) -> Row {
     let deployment = Deployment::parse(text).expect("sound");
-    let chosen = architectures([name].into_iter()).expect("known");
-    compare(&[deployment], &chosen, 0, 2, || {}).expect("it ends").remove(0)
+    simulate_once(&[deployment], &[name]).remove(0)
+}
+
+/// The comparison in a result file that has only `rows`.
+fn stored(rows: &[Row]) -> Comparison {
+    serde_json::from_str(&serde_json::to_string(rows).expect("rows serialize")).expect("the file is valid")
 }
 
 #[test]
@@ -130,17 +134,17 @@ fn a_wrong_file_is_refused_with_a_reason() {
 fn a_plot_has_a_line_for_each_architecture() {
     let deployment = Deployment::parse(SMALL).expect("sound");
     let sizes = [35, 70].map(|clients| deployment.with_clients(clients).expect("few"));
-    let chosen = architectures(["centralized", "routes"].into_iter()).expect("known");
-    let rows = compare(&sizes, &chosen, 0, 2, || {}).expect("it ends");
-    let svg = plot(&rows).expect("two sizes");
+    let rows = simulate_once(&sizes, &["centralized", "routes"]);
+    let svg = stored(&rows).plot().expect("two sizes");
     // The centralized architecture has no traffic between nodes, so one of the six lines has no points.
     assert_eq!((svg.matches("<polyline").count(), svg.matches("points=\"\"").count()), (6, 1), "{svg}");
-    assert!(plot(&rows[..1]).expect_err("one size").contains("--clients 1000,10000"));
+    assert!(stored(&rows[..1]).plot().expect_err("one size").contains("--clients 1000,10000"));
 }
 
 #[test]
 fn charts_have_a_column_for_each_deployment() {
-    let charts = charts(&[run(SMALL, "centralized")]);
+    let tables = stored(&[run(SMALL, "centralized")]).tables();
+    let charts: Vec<_> = tables.into_iter().map(|table| table.into_chart()).collect();
     assert!(charts.iter().all(|chart| chart.cases == ["small, 35 clients"]));
     assert_eq!(charts[0].figures, [("centralized", vec![Some(0.0)])]);
 }

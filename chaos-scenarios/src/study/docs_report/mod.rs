@@ -49,7 +49,7 @@ pub struct Part {
 
 impl Part {
     /// All parts, in order.
-    pub const ALL: [Part; 12] = [
+    pub(crate) const ALL: [Part; 12] = [
         Part { name: "calibration", run: |study| study.calibration() },
         Part { name: "capacity", run: |study| study.capacity() },
         Part { name: "balance", run: |study| study.balance() },

@@ -36,8 +36,9 @@ pub(crate) type Estimates = BTreeMap<Metric, Estimate>;
 /// A row of results, with the estimates over its seeds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Estimated<R> {
+    /// The setting and its figures.
     #[serde(flatten)]
-    pub(crate) row: R,
+    pub row: R,
     /// The number of runs. Result files of released versions lack this field and the estimates.
     #[serde(default)]
     pub(crate) runs: usize,

@@ -38,7 +38,7 @@ pub enum FaultClass {
 
 impl FaultClass {
     /// No fault, and the temporary faults of single nodes.
-    pub const ALL: [FaultClass; 6] = [
+    pub(crate) const ALL: [FaultClass; 6] = [
         FaultClass::None,
         FaultClass::Crash,
         FaultClass::LeaderCrash,
@@ -63,7 +63,7 @@ impl FaultClass {
     }
 
     /// A short description.
-    pub fn words(self) -> &'static str {
+    pub(crate) fn words(self) -> &'static str {
         match self {
             FaultClass::None => "nothing happens",
             FaultClass::Crash => "a node loses power",

@@ -26,7 +26,7 @@ impl Variant {
     pub(crate) const BRIDGED: Variant = Variant(architectures::ALL.len());
 
     /// The architectures in the order of [`architectures::ALL`], then `bridged`, then the registered ones.
-    pub fn all() -> impl Iterator<Item = Variant> + Clone {
+    pub(crate) fn all() -> impl Iterator<Item = Variant> + Clone {
         (0..=architectures::all().len()).map(Variant)
     }
 
@@ -34,14 +34,14 @@ impl Variant {
     ///
     /// # Errors
     /// If the name is unknown.
-    pub fn named(name: &str) -> Result<Self, String> {
+    pub(crate) fn named(name: &str) -> Result<Self, String> {
         Variant::all()
             .find(|variant| variant.name() == name)
             .ok_or_else(|| format!("there is no architecture '{name}'"))
     }
 
     /// The name on the command line and in results.
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         let index = self.0 - usize::from(self > Variant::BRIDGED);
         if self == Variant::BRIDGED { "bridged" } else { architectures::all()[index].name }
     }

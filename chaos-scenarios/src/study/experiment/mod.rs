@@ -33,7 +33,7 @@ pub(crate) use observation::Observation;
 pub(crate) use profile::ClientProfile;
 pub(crate) use site_map::{Link, SiteMap};
 pub(crate) use table::Question;
-pub use table::{Chart, Table};
+pub use table::Table;
 pub(crate) use tally::Tally;
 pub(crate) use traffic::Traffic;
 

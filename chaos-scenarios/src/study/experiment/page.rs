@@ -21,7 +21,7 @@ impl Table {
     }
 
     /// Formats tables as Markdown.
-    pub fn markdown(tables: &[Table]) -> String {
+    pub(crate) fn markdown(tables: &[Table]) -> String {
         let format = |table: &Table| {
             format!("### {}\n\n{}\n\n{}\n", table.question, table.about, table.cells("`").markdown())
         };
@@ -40,7 +40,7 @@ impl Table {
 
     /// Formats tables as a page for a browser that needs no other file. `command` is the command that made
     /// the page, and `summary` is HTML that precedes the charts.
-    pub fn html(tables: &[Table], summary: &str, command: &str) -> String {
+    pub(crate) fn html(tables: &[Table], summary: &str, command: &str) -> String {
         let mut text = format!(
             "<!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n<meta name=\"viewport\" \
          content=\"width=device-width\">\n<title>Broker architectures compared</title>\n<style>\n{STYLE}</style>\n</head>\n<body>\n\

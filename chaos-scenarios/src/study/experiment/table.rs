@@ -6,17 +6,17 @@ use super::metric::Metric;
 
 /// One question, with a figure for each architecture and case.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Chart {
+pub(crate) struct Chart {
     /// The question.
-    pub question: &'static str,
+    pub(crate) question: &'static str,
     /// The explanation of the figures.
-    pub about: &'static str,
+    pub(crate) about: &'static str,
     /// The unit that follows each figure.
-    pub unit: &'static str,
+    pub(crate) unit: &'static str,
     /// The cases.
-    pub cases: Vec<String>,
+    pub(crate) cases: Vec<String>,
     /// For each architecture, a figure for each case. It is `None` if the case was not measured.
-    pub figures: Vec<(&'static str, Vec<Option<f64>>)>,
+    pub(crate) figures: Vec<(&'static str, Vec<Option<f64>>)>,
 }
 
 /// A [`Chart`] with confidence intervals.

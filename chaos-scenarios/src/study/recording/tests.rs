@@ -228,8 +228,7 @@ fn the_simulation_publishes_at_the_recorded_rate() {
     let traffic = Workload::default().devices(20, "lab/*", 8, &|_, _| 25.0).record(MINUTE);
     let model = parse(&traffic);
     let expected = model.seconds as f64 * 20.0 / 25.0;
-    let centralized = deployment::architectures(["centralized"].into_iter()).expect("a known name");
-    let rows = deployment::compare(&[model], &centralized, 0, 1, || ()).expect("the run ends");
+    let rows = deployment::simulate_once(&[model], &["centralized"]);
     let figures = &rows[0].figures;
     assert!((figures.published as f64 / expected - 1.0).abs() < 0.1, "expected {expected}: {figures:?}");
     // A device may publish before the subscriber has connected.

@@ -9,7 +9,6 @@ mod acl;
 mod architecture;
 mod check;
 mod credentials;
-#[doc(hidden)]
 pub mod definitions;
 mod discovery;
 mod during_partition;
@@ -22,51 +21,39 @@ mod listen_conflicts;
 mod listeners;
 mod options;
 mod paths;
-#[doc(hidden)]
 pub mod replica_count;
 mod schema;
 mod sections;
-#[doc(hidden)]
 pub mod webhook_url;
 
-#[doc(hidden)]
 pub use acl::{
     ANONYMOUS, InvalidFilter, explain_names, overridden_denial_warning, permissions, reader_permissions,
     shadow_warning, shadowed_rules,
 };
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
-#[doc(hidden)]
 pub use credentials::Credentials;
 pub use discovery::{Discovery, ParseDiscoveryError};
 pub use file::Source;
 pub use host_names::MemberNames;
-#[doc(hidden)]
 pub use hostname_node_id::host_name;
 pub use invalid_option::InvalidOption;
-#[doc(hidden)]
 pub use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
-#[doc(hidden)]
 pub use sections::archive::ArchiveSection;
 pub use sections::auth::AuthOptions;
-#[doc(hidden)]
 pub use sections::backup::BackupSection;
-#[doc(hidden)]
 pub use sections::bridge::{BridgeOptions, bridge_configs, is_valid_name};
 pub use sections::cluster::{ClusterOptions, MemberOption};
 pub(crate) use sections::limits::deserialize as deserialize_limits;
-#[doc(hidden)]
 pub use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
 pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
 pub use sections::net::NetOptions;
-#[doc(hidden)]
 pub use sections::notifications::{EmailOptions, Encryption};
 pub use sections::protection::{AdmissionLimits, ProtectionOptions};
 pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
-#[doc(hidden)]
 pub use sections::recovery::{REJOIN_ID_STEP, configured_id};
 pub use sections::storage::StorageOptions;
 pub use sections::tls::TlsOptions;

@@ -44,18 +44,18 @@ impl Anonymous {
     }
 
     /// Whether there are access rules.
-    pub fn has_rules(&self) -> bool {
+    pub(crate) fn has_rules(&self) -> bool {
         !self.acl.is_empty()
     }
 
     /// Replaces the access rules.
-    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+    pub(crate) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.acl = acl;
     }
 
     /// The permissions of a client, or `None` if it must not be connected. `user` is the name that
     /// the client claims, and `certified_user` is the name in its verified certificate.
-    pub fn permissions(
+    pub(crate) fn permissions(
         &self,
         client_id: &str,
         user: Option<&str>,
@@ -116,7 +116,7 @@ impl PasswordGate {
     ///
     /// # Errors
     /// If the message is invalid or no random nonce can be generated.
-    pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
+    pub(crate) fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
         self.passwords.start_scram(message)
     }
 
@@ -125,18 +125,18 @@ impl PasswordGate {
     }
 
     /// Whether there are access rules.
-    pub fn has_rules(&self) -> bool {
+    pub(crate) fn has_rules(&self) -> bool {
         !self.acl.is_empty()
     }
 
     /// Replaces the access rules.
-    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+    pub(crate) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         self.acl = acl;
     }
 
     /// The current permissions of a client that authenticated as `user`, or `None` if it must no
     /// longer be connected. `certified_user` is the user name in its verified certificate.
-    pub fn permissions(
+    pub(crate) fn permissions(
         &self,
         client_id: &str,
         user: Option<&str>,
@@ -152,7 +152,7 @@ impl PasswordGate {
 
     /// Whether authenticating `credentials` requires hashing the password, which takes tens of
     /// milliseconds. A cached password does not, nor does a correct one with a fast hash.
-    pub fn is_slow(&self, credentials: &Credentials) -> bool {
+    pub(crate) fn is_slow(&self, credentials: &Credentials) -> bool {
         match (&credentials.user_name, &credentials.password) {
             (Some(user), Some(password)) => !self.is_verified_cheaply(user, password.reveal()),
             _ => false,

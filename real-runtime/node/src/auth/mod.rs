@@ -11,9 +11,7 @@ mod scram;
 
 pub use gate::{Anonymous, PasswordGate};
 pub(crate) use gate::{decision, permissions_under};
-#[doc(hidden)]
 pub use generated::new_password;
-#[doc(hidden)]
 pub use password_cache::{PasswordCache, TagCursor, TagPage};
 pub use passwords::{NameError, PasswordFileError, Passwords, check_name};
 pub use scram::{Exchange, METHOD as SCRAM, ScramError};

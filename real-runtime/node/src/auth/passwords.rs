@@ -104,8 +104,7 @@ impl Passwords {
     }
 
     /// The user names and their hashes, sorted by name.
-    #[doc(hidden)]
-    pub fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
         self.hashes.iter().map(|(user, hash)| (&**user, &**hash))
     }
 
@@ -159,7 +158,7 @@ impl Passwords {
 
     /// Whether `password` is the password of `user`. Can take tens of milliseconds, whether or not the
     /// user exists.
-    pub fn verify(&self, user: &str, password: &[u8]) -> bool {
+    pub(crate) fn verify(&self, user: &str, password: &[u8]) -> bool {
         let hash = self.hash_of(user);
         let text = hash.unwrap_or_else(|| self.substitute(user));
         let verified = StoredHash::parse(text).is_ok_and(|stored| stored.matches(password));
@@ -176,7 +175,7 @@ impl Passwords {
     ///
     /// # Errors
     /// If the message is invalid or no random nonce can be generated.
-    pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
+    pub(crate) fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
         let mut nonce = [0; 18];
         getrandom::fill(&mut nonce).map_err(|error| ScramError::Random(error.to_string()))?;
         let verifier = |hash: &str| match StoredHash::parse(hash) {

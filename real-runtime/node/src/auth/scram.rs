@@ -209,7 +209,7 @@ impl Exchange {
     ///
     /// # Errors
     /// If the message is malformed, the user has no verifier, or the proof is wrong.
-    pub fn verify_proof(self, message: &[u8]) -> Result<(String, Bytes), ScramError> {
+    pub(crate) fn verify_proof(self, message: &[u8]) -> Result<(String, Bytes), ScramError> {
         let text = text(message)?;
         let (unsigned, proof) = text.rsplit_once(",p=").ok_or(ScramError::MissingProof)?;
         let mut attributes = unsigned.split(',');

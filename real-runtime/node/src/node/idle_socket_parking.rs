@@ -72,7 +72,7 @@ pub struct ParkingTask<S> {
 
 impl<S: Stream> ParkingTask<S> {
     /// Enables parking on `node`, using `idle_sockets`.
-    pub fn new(node: SharedNode<S>, idle_sockets: Box<dyn IdleSockets<S>>) -> Self {
+    pub(crate) fn new(node: SharedNode<S>, idle_sockets: Box<dyn IdleSockets<S>>) -> Self {
         node.borrow_mut().parking.idle_sockets = Some(idle_sockets);
         ParkingTask { node, deadline_timer: DeadlineTimer::new() }
     }

@@ -17,7 +17,6 @@
 pub mod accept_loop;
 mod admin_commands;
 mod admin_connection;
-#[doc(hidden)]
 pub mod archive_connection;
 mod auth;
 mod bridges;
@@ -29,17 +28,14 @@ pub mod member_calls;
 pub mod memory_monitor;
 mod offload;
 mod outbox;
-#[doc(hidden)]
 pub mod pacing;
 mod parts;
 mod peers;
 mod read_budget;
 mod read_buffer;
-#[doc(hidden)]
 pub mod readers;
 mod revocation;
 pub mod run;
-#[doc(hidden)]
 pub mod segment_monitor;
 mod settings;
 mod turn;
@@ -247,7 +243,7 @@ impl<S: Stream> Node<S> {
     }
 
     /// Starts a graceful shutdown. The [`TurnTask`] ends once all client connections are closed.
-    pub fn shut_down(&mut self) {
+    pub(crate) fn shut_down(&mut self) {
         self.stopping = true;
         self.handle(Input::Shutdown);
     }
@@ -275,7 +271,7 @@ impl<S: Stream> Node<S> {
     }
 
     /// Number of open client connections.
-    pub fn connections(&self) -> usize {
+    pub(crate) fn connections(&self) -> usize {
         self.open_sockets
     }
 

@@ -6,7 +6,7 @@ use crate::transport::{OffloadPool, Stream};
 
 impl<S: Stream> Node<S> {
     /// Enables offloading of sockets to `threads`.
-    pub fn set_offload_pool(&mut self, threads: Box<dyn OffloadPool<S>>) {
+    pub(crate) fn set_offload_pool(&mut self, threads: Box<dyn OffloadPool<S>>) {
         self.offload_pool = Some(threads);
     }
 

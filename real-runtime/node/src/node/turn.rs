@@ -21,7 +21,7 @@ pub struct TurnTask<S> {
 
 impl<S: Stream> TurnTask<S> {
     /// Creates the turn task of `node`. Each node must have exactly one.
-    pub fn new(node: SharedNode<S>) -> Self {
+    pub(crate) fn new(node: SharedNode<S>) -> Self {
         TurnTask { node, deadline_timer: DeadlineTimer::new() }
     }
 

@@ -37,11 +37,6 @@ impl AlertHistory {
         self.records.iter().map(encode_line).collect()
     }
 
-    /// The records, oldest first.
-    pub fn records(&self) -> impl Iterator<Item = &AlertRecord> {
-        self.records.iter()
-    }
-
     /// The records, newest first. A time after `now_ms` is from a wrong clock. It is replaced by the time of
     /// the next record, so that an alert is not listed as newer than its resolution.
     pub fn records_as_of(&self, now_ms: u64) -> impl Iterator<Item = AlertRecord> {
@@ -117,7 +112,7 @@ mod tests {
         assert!((HISTORY_BYTES_MAX - 2_000..=HISTORY_BYTES_MAX).contains(&bytes.len()));
         bytes[0] = 0xff;
         let (loaded, damaged) = AlertHistory::decode(&bytes);
-        assert_eq!((damaged, loaded.records().count() + 1), (1, history.records().count()));
+        assert_eq!((damaged, loaded.records.len() + 1), (1, history.records.len()));
         assert_eq!(loaded.last_sequence(), 401);
         assert_eq!(Vec::from_iter(loaded.unresolved().into_iter().map(|alert| alert.about)), ["200"]);
     }

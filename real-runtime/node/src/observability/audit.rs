@@ -60,7 +60,7 @@ impl Audit {
     }
 
     /// Remembers the address and user name of a connecting client for its `connected` line.
-    pub fn on_connect(&mut self, conn: ConnId, credentials: &Credentials) {
+    pub(crate) fn on_connect(&mut self, conn: ConnId, credentials: &Credentials) {
         if self.lines.is_some() {
             let user = credentials.user_name.as_deref().map(str::to_owned);
             self.pending_connects.insert(conn, (credentials.peer.clone(), user));
@@ -68,12 +68,12 @@ impl Audit {
     }
 
     /// Discards the pending CONNECT details of a closed connection.
-    pub fn forget(&mut self, conn: ConnId) {
+    pub(crate) fn forget(&mut self, conn: ConnId) {
         self.pending_connects.remove(&conn);
     }
 
     /// Writes a `stopped` line and flushes the queue. Gives up if the file blocks for seconds.
-    pub fn finish(&mut self) {
+    pub(crate) fn finish(&mut self) {
         self.record("stopped", Value::Null);
         self.lines = None;
         let Some(writer) = self.writer.take() else { return };
@@ -90,7 +90,7 @@ impl Audit {
     }
 
     /// Records `event` if it is relevant to the audit log.
-    pub fn record_event(&mut self, event: &Event) {
+    pub(crate) fn record_event(&mut self, event: &Event) {
         if self.lines.is_none() {
             return;
         }
@@ -131,7 +131,7 @@ impl Audit {
 
     /// Queues a line for `event` with the non-null fields of `details`. Drops it if the queue is
     /// full.
-    pub fn record(&mut self, event: &str, details: Value) {
+    pub(crate) fn record(&mut self, event: &str, details: Value) {
         let Some(lines) = &self.lines else { return };
         let mut line = Map::new();
         line.insert("time".to_owned(), Value::from(time(SystemTime::now())));

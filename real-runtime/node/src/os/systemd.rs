@@ -28,12 +28,11 @@ pub fn status(status: &str) {
 }
 
 /// Reports that a requested shutdown has begun.
-pub fn stopping() {
+pub(crate) fn stopping() {
     send_state(&[NotifyState::Stopping, NotifyState::Status("disconnecting clients")]);
 }
 
 /// Waits a limited time for pending notifications, before the process exits.
-#[doc(hidden)]
 pub fn flush() {
     if let Some(queue) = &*QUEUE {
         queue.flush(EXIT_TIMEOUT);
@@ -57,7 +56,7 @@ pub struct Reload(());
 
 impl Reload {
     /// Starts a reload, and notifies systemd unless another reload is already in progress.
-    pub fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         if RELOADS.fetch_add(1, Ordering::Relaxed) == 0 {
             match NotifyState::monotonic_usec_now() {
                 // With `Type=notify-reload`, systemd compares this timestamp with the time of its

@@ -107,7 +107,7 @@ pub fn decode<T: DeserializeOwned>(frame: &[u8]) -> Option<T> {
 }
 
 /// Whether `change` is valid: a new member needs a well-formed address and a non-zero node ID.
-pub fn is_valid_change(change: &Change) -> bool {
+pub(crate) fn is_valid_change(change: &Change) -> bool {
     let can_be = |node: &NodeId, address: &str| node.0 != 0 && address.parse::<Address>().is_ok();
     match change {
         Change::Join { node, member } => can_be(node, &member.address) && member.seat == *node,

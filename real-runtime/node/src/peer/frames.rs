@@ -10,23 +10,23 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 /// Maximum frame size in bytes. It leaves space for the largest MQTT packet plus overhead, and for
 /// the core's batches of a few megabytes. The limit is not configurable, because members'
 /// configurations may differ.
-pub const FRAME_BYTES_MAX: usize = PACKET_BYTES_MAX as usize + (32 << 20);
+pub(crate) const FRAME_BYTES_MAX: usize = PACKET_BYTES_MAX as usize + (32 << 20);
 
 /// Size of the frame header in bytes.
 pub const HEADER_BYTES: usize = 4;
 
 /// The encoding of a keep-alive: an empty frame.
-pub const KEEP_ALIVE: [u8; HEADER_BYTES] = [0; HEADER_BYTES];
+pub(crate) const KEEP_ALIVE: [u8; HEADER_BYTES] = [0; HEADER_BYTES];
 
 /// Maximum memory reserved for a frame before its bytes have arrived.
 const RESERVED_MAX: usize = 1 << 20;
 
 /// A frame buffer up to this size is kept for reuse.
-pub const KEPT_BYTES_MAX: usize = 64 << 10;
+pub(crate) const KEPT_BYTES_MAX: usize = 64 << 10;
 
 /// Takes the contents of `buffer`. If they exceed `KEPT_BYTES_MAX`, the allocation is released too,
 /// so that the buffer does not stay as large as the largest frame.
-pub fn take_all(buffer: &mut BytesMut) -> Bytes {
+pub(crate) fn take_all(buffer: &mut BytesMut) -> Bytes {
     let all = buffer.split();
     if all.len() > KEPT_BYTES_MAX {
         *buffer = BytesMut::new();
@@ -51,7 +51,7 @@ impl fmt::Display for FrameTooLong {
 ///
 /// # Errors
 /// If `bytes` exceeds `FRAME_BYTES_MAX`.
-pub fn put_header(bytes: usize, out: &mut BytesMut) -> Result<(), FrameTooLong> {
+pub(crate) fn put_header(bytes: usize, out: &mut BytesMut) -> Result<(), FrameTooLong> {
     let checked = checked(bytes)?;
     out.put_u32_le(u32::try_from(checked).expect("the frame size limit is below 2^32"));
     Ok(())

@@ -22,7 +22,6 @@ pub(super) const HEADER_BYTES: usize = 13;
 pub(super) const BODY_BYTES_MAX: usize = 512;
 
 /// The length of the handshake message at the start of `bytes`. `None` unless they begin with a whole header.
-#[doc(hidden)]
 pub fn handshake_message_bytes(bytes: &[u8]) -> Option<usize> {
     let [.., low, high] = *bytes.first_chunk::<HEADER_BYTES>().filter(|header| header.starts_with(&MAGIC))?;
     Some(HEADER_BYTES + usize::from(u16::from_le_bytes([low, high])))

@@ -30,7 +30,7 @@ pub struct PartialPage<T> {
 }
 
 impl<T> PartialPage<T> {
-    pub fn map<U>(self, convert: impl FnMut(T) -> U) -> PartialPage<U> {
+    pub(crate) fn map<U>(self, convert: impl FnMut(T) -> U) -> PartialPage<U> {
         PartialPage { total: self.total, items: self.items.into_iter().map(convert).collect() }
     }
 }

@@ -23,7 +23,7 @@ pub enum Reveal {
 }
 
 impl Reveal {
-    pub fn apply(self, message: &Message) -> MessageDetails {
+    pub(crate) fn apply(self, message: &Message) -> MessageDetails {
         let payload = &message.payload;
         let prefix = |bytes_max: usize| &payload[..payload.len().min(bytes_max)];
         let visible = match self {

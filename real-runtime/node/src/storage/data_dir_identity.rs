@@ -119,7 +119,6 @@ pub fn check(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<()
 
 /// Gives `config` the node ID in its data directory, if the configured member has rejoined under that ID.
 /// [`verify`] reports an unreadable file, and every other difference.
-#[doc(hidden)]
 pub fn adopt_rejoined_id(config: &mut Config) {
     if let Some(cluster) = &mut config.cluster
         && let Ok(Some(found)) = read(&config.data)

@@ -82,7 +82,7 @@ impl DirLock {
     /// # Errors
     /// If another process has used the directory since [`DirLock::lock_existing`], or the lock file
     /// cannot be written.
-    pub fn claim(&mut self) -> Result<(), DataDirError> {
+    pub(crate) fn claim(&mut self) -> Result<(), DataDirError> {
         if self.is_claimed {
             return Ok(());
         }

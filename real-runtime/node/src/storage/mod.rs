@@ -5,7 +5,6 @@ pub mod data_dir_identity;
 pub mod dir_lock;
 pub mod file_disk;
 mod inventory;
-#[doc(hidden)]
 pub mod last_segment;
 #[cfg(test)]
 pub(crate) mod memory;
@@ -91,7 +90,6 @@ pub trait Storage {
 }
 
 /// Describes the first of the [`Storage::damaged_files`] for an operator.
-#[doc(hidden)]
 pub fn describe_damage(files: &BTreeMap<String, String>) -> Option<String> {
     let (file, damage) = files.first_key_value()?;
     Some(format!("the write-ahead log is damaged ({file}: {damage})"))

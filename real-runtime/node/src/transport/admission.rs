@@ -82,7 +82,7 @@ impl Admission {
 
     /// Returns a handle for a group of listeners that may have `connections_max` connections in
     /// total (0 means unlimited). The per-address counters stay shared with `self`.
-    pub fn for_listeners(&self, connections_max: u32) -> Self {
+    pub(crate) fn for_listeners(&self, connections_max: u32) -> Self {
         Admission { listener: Rc::default(), listener_max: connections_max, ..self.clone() }
     }
 
@@ -97,13 +97,13 @@ impl Admission {
     }
 
     /// Whether any limit is set.
-    pub fn has_limits(&self) -> bool {
+    pub(crate) fn has_limits(&self) -> bool {
         let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();
         per_address_max > 0 || per_second_max > 0 || self.listener_max > 0
     }
 
     /// The configured value of the limit that `error` reports.
-    pub fn limit_of(&self, error: AdmissionError) -> u32 {
+    pub(crate) fn limit_of(&self, error: AdmissionError) -> u32 {
         match error {
             AdmissionError::TooManyConnections => self.limits.get().per_address_max,
             AdmissionError::RateExceeded => self.limits.get().per_second_max,

@@ -35,7 +35,6 @@ const GRACE_MIN: Duration = Duration::from_secs(1);
 const GRACE_MAX: Duration = Duration::from_secs(3);
 
 /// The number of concurrent handshakes that the memory budget allows in each of a node's `pools` for clients.
-#[doc(hidden)]
 pub fn client_handshakes_max(pools: usize) -> usize {
     (ALL_CLIENT_HANDSHAKES_MAX / pools.max(1)).clamp(HANDSHAKES_MAX, CLIENT_HANDSHAKES_MAX)
 }

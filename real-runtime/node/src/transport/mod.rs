@@ -17,7 +17,6 @@ pub mod io_threads;
 mod listener;
 pub mod proxy_protocol;
 mod read_quota;
-#[doc(hidden)]
 pub mod rebinding;
 mod secure_net;
 mod simulated;

@@ -97,7 +97,7 @@ impl<N: Net> SecureNet<N> {
     }
 
     /// Expects a PROXY protocol header on client connections from these networks.
-    pub fn with_proxies(self, proxies: &[Network]) -> Self {
+    pub(crate) fn with_proxies(self, proxies: &[Network]) -> Self {
         SecureNet { proxies: proxies.into(), ..self }
     }
 

@@ -38,7 +38,7 @@ pub type OffloadedSocket = SocketProxy<SecureStream<TcpStream>>;
 
 impl<S: Stream> SecureStream<S> {
     /// The user authenticated by the client's certificate.
-    pub fn user(&self) -> Option<&str> {
+    pub(crate) fn user(&self) -> Option<&str> {
         match self {
             SecureStream::Accepted(accepted) => accepted.identity.user.as_deref(),
             SecureStream::Distant(proxy, _) => proxy.identity.as_ref()?.user.as_deref(),

@@ -37,7 +37,7 @@ impl Clock {
 
     /// Converts `at` to a deadline for a tokio timer. A distant deadline may be capped at
     /// `TIMER_MAX` from now.
-    pub fn timer(&self, at: Instant) -> tokio::time::Instant {
+    pub(crate) fn timer(&self, at: Instant) -> tokio::time::Instant {
         let at = at.saturating_since(Instant::ZERO);
         let Some(passed) = self.system_elapsed() else { return self.start + at };
         let (now, ahead) = (tokio::time::Instant::now(), at.saturating_sub(passed));

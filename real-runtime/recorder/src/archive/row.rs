@@ -111,7 +111,8 @@ pub struct RowRange {
 
 impl RowRange {
     /// All rows.
-    pub const ALL: RowRange = RowRange { since_ms: 0, until_ms: LATEST_MS + 1, after: None };
+    #[cfg(test)]
+    pub(crate) const ALL: RowRange = RowRange { since_ms: 0, until_ms: LATEST_MS + 1, after: None };
 }
 
 /// About a mebibyte of rows.

@@ -147,7 +147,7 @@ impl View {
     ///
     /// # Errors
     /// If the file is unreadable.
-    pub fn gaps(&self) -> Result<Vec<ArchiveGap>, ArchiveError> {
+    pub(crate) fn gaps(&self) -> Result<Vec<ArchiveGap>, ArchiveError> {
         gaps(&self.connection)
     }
 

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// The files that configure authentication and authorization.
 #[derive(Clone, Debug, Default)]
-pub struct AccessFiles {
+pub(crate) struct AccessFiles {
     /// The configuration file, from which the access rules are read.
     pub config: Option<PathBuf>,
     /// The password file.
@@ -212,7 +212,7 @@ pub(super) async fn apply_log_options(path: PathBuf, current: &mut LogOptions) -
 }
 
 /// Logs on every signal that there is nothing to reload.
-pub async fn log_nothing_to_reload(mut signal: ReloadSignal) {
+pub(crate) async fn log_nothing_to_reload(mut signal: ReloadSignal) {
     while signal.next().await.is_some() {
         tracing::info!(
             name: "nothing_to_reload", target: "node",

@@ -73,7 +73,6 @@ impl Failure {
         Failure {
             seed: None,
             invariant,
-            promise: invariant,
             because: because.to_owned(),
             cause: Vec::new(),
             steps: Vec::new(),

@@ -24,17 +24,17 @@ impl Clock {
     }
 
     /// Restarts the monotonic clock from zero, as happens with a new process.
-    pub fn restart(&mut self, now: Instant) {
+    pub(crate) fn restart(&mut self, now: Instant) {
         *self = Clock { world: now, local: Instant::ZERO, ..*self };
     }
 
     /// Changes the rate of the monotonic clock.
-    pub fn set_rate(&mut self, now: Instant, ppm: i32) {
+    pub(crate) fn set_rate(&mut self, now: Instant, ppm: i32) {
         *self = Clock { world: now, local: self.local(now), ppm, ..*self };
     }
 
     /// Steps the wall clock by `by_ms`.
-    pub fn jump(&mut self, by_ms: i64) {
+    pub(crate) fn jump(&mut self, by_ms: i64) {
         self.wall_ms = self.wall_ms.saturating_add(by_ms);
     }
 

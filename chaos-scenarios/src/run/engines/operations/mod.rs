@@ -55,7 +55,7 @@ const QUIET_MS: u64 = 70_000;
 ///
 /// # Errors
 /// If it cannot.
-pub fn check_engine(scenario: &str, engine: Engine) -> Result<(), String> {
+pub(crate) fn check_engine(scenario: &str, engine: Engine) -> Result<(), String> {
     match engine {
         Engine::Turmoil | Engine::Madsim => Ok(()),
         _ if scenario != FAMILY.name => Ok(()),

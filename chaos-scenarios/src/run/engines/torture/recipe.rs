@@ -145,7 +145,7 @@ impl Recipe {
     }
 
     /// The version that the broker reports.
-    pub fn version(&self) -> Option<String> {
+    pub(crate) fn version(&self) -> Option<String> {
         let output = shell(self.version.as_ref()?).output().ok()?;
         let text = [output.stdout, output.stderr].concat();
         String::from_utf8_lossy(&text).lines().next().map(|line| line.trim().to_owned())

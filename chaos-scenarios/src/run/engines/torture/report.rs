@@ -44,12 +44,12 @@ struct Finding {
 }
 
 /// Escapes control characters except line ends. Reports and errors quote the recipe and the broker.
-pub fn plain_lines(text: &str) -> String {
+pub(crate) fn plain_lines(text: &str) -> String {
     text.split('\n').map(plain).collect::<Vec<_>>().join("\n")
 }
 
 /// Writes each run's history to a file in `folder`.
-pub fn store_histories(folder: &Path, attempts: &[Run]) -> io::Result<()> {
+pub(crate) fn store_histories(folder: &Path, attempts: &[Run]) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     for (seed, with_faults, attempt) in attempts {
         let Ok(attempt) = attempt else { continue };
@@ -100,7 +100,7 @@ fn impact_table(attempts: &[Run]) -> String {
 }
 
 /// The report as a page of Markdown.
-pub fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String, String> {
+pub(crate) fn markdown(subject: &Subject<'_>, attempts: &[Run]) -> Result<String, String> {
     let file = shell_word(subject.file);
     let mut findings: BTreeMap<(u8, &'static str), Finding> = BTreeMap::new();
     let (mut runs, mut faults, mut published) = (0, BTreeMap::new(), 0);

@@ -62,7 +62,7 @@ impl TlsOptions {
 
 impl Config {
     /// Whether clients can authenticate with a certificate, which then determines their user name.
-    pub fn accepts_client_certificates(&self) -> bool {
+    pub(crate) fn accepts_client_certificates(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
     }
 

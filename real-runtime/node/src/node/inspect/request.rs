@@ -11,7 +11,7 @@ const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 /// Maximum length of a search string, in bytes. The search scans every name and blocks the event
 /// loop meanwhile.
-pub const SEARCH_BYTES_MAX: usize = 256;
+pub(crate) const SEARCH_BYTES_MAX: usize = 256;
 
 /// A monitoring request to a single node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -447,7 +447,7 @@ impl EventLog {
 
     /// Logs that `client` reached `limit` at `now`. `client` is a client identifier or a peer
     /// address.
-    pub fn limit_reached(&mut self, now: Instant, limit: &'static str, client: &str) {
+    pub(crate) fn limit_reached(&mut self, now: Instant, limit: &'static str, client: &str) {
         if let Some(suppressed) = self.limits.admit(now, limit) {
             self.logged_limit = Some(limit);
             warn!(

@@ -41,14 +41,14 @@ impl Recent {
     }
 
     /// The lines with a sequence number above `seq`, oldest first. 0 returns all buffered lines.
-    pub fn after(&self, seq: u64) -> Vec<Line> {
+    pub(crate) fn after(&self, seq: u64) -> Vec<Line> {
         let lines = self.lines();
         let first = lines.partition_point(|line| line.seq <= seq);
         lines.range(first..).cloned().collect()
     }
 
     /// The sequence number of the newest line, or 0 if there is none.
-    pub fn last(&self) -> u64 {
+    pub(crate) fn last(&self) -> u64 {
         self.lines().back().map_or(0, |line| line.seq)
     }
 

@@ -88,7 +88,7 @@ impl FileDisk {
     ///
     /// # Errors
     /// As [`FileDisk::open`].
-    pub fn prepare_for_writes(&mut self) -> Result<(), DataDirError> {
+    pub(crate) fn prepare_for_writes(&mut self) -> Result<(), DataDirError> {
         if self.dir_file.is_some() {
             return Ok(());
         }

@@ -57,7 +57,7 @@ const CPU_REPORT_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pool of I/O threads that serve sockets besides the node's thread. Threads are started on
 /// demand.
-pub struct IoThreads {
+pub(crate) struct IoThreads {
     threads_max: usize,
     threads: Vec<IoThread>,
     balance: Balance,
@@ -85,7 +85,7 @@ struct IoThread {
 
 impl IoThreads {
     /// Creates a pool that may grow to `threads_max` threads.
-    pub fn new(threads_max: usize, now: Instant) -> Self {
+    pub(crate) fn new(threads_max: usize, now: Instant) -> Self {
         let (threads, next, picker) = Default::default();
         IoThreads {
             threads_max,

@@ -106,8 +106,7 @@ impl Keys {
     }
 
     /// Loads the certificates of the cluster and of `listeners`.
-    #[doc(hidden)]
-    pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
+    pub(crate) fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
         KeyFiles::load_for(config, listeners).map(Keys::new)
     }
 

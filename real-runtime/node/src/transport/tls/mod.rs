@@ -33,11 +33,9 @@ pub(super) use accept::{AcceptError, Handshake, PeerIdentity, PendingPeer};
 pub use bridge::{bridge_expiries, handshake as client_handshake};
 pub(super) use connect::connect;
 pub use error::{InvalidCertificate, TlsConfigError};
-#[doc(hidden)]
 pub use expiry::{Expiries, Expiry, ExpiryKind};
 pub use keys::{KeyFiles, Keys};
 pub(super) use peer_certificates::PeerCertificate;
-#[doc(hidden)]
 pub use revocation_record::RevocationRecord;
 
 use quorate_common::config::ListenerSource;

@@ -54,7 +54,6 @@ pub fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
 ///
 /// # Errors
 /// If a text is unusable.
-#[doc(hidden)]
 pub fn with_pem(ca: Option<&str>, identity: Option<(&str, &str)>) -> Result<TlsConnector, TlsConfigError> {
     let [ca_name, chain_name, key_name] = ["`ca`", "`certificate`", "`key`"].map(Path::new);
     let verifier = match ca {
@@ -77,7 +76,6 @@ pub fn with_pem(ca: Option<&str>, identity: Option<(&str, &str)>) -> Result<TlsC
 ///
 /// # Errors
 /// If the file is unusable.
-#[doc(hidden)]
 pub fn member_verdict(chain: &[CertificateDer<'_>], ca: &Path) -> Result<Result<(), Error>, TlsConfigError> {
     let paths = paths_to(ca)?;
     let Some((own, sent)) = chain.split_first() else { return Ok(Err(Error::NoCertificatesPresented)) };
@@ -86,7 +84,6 @@ pub fn member_verdict(chain: &[CertificateDer<'_>], ca: &Path) -> Result<Result<
 }
 
 /// Describes why a certificate was rejected.
-#[doc(hidden)]
 pub fn describe(error: &CertificateError) -> String {
     handshake_errors::describe_certificate_error(error)
 }

@@ -102,7 +102,7 @@ impl<'a> Campaign<'a> {
     }
 
     /// The nodes, names and commands that the campaign will use, for the user to confirm.
-    pub fn plan(&self) -> String {
+    pub(crate) fn plan(&self) -> String {
         self.plan.text(self.cluster, &self.namespace)
     }
 
@@ -111,7 +111,7 @@ impl<'a> Campaign<'a> {
     ///
     /// # Errors
     /// If a check fails. The message says what to change.
-    pub fn preflight(&mut self, stop: &AtomicBool) -> Result<Option<String>, String> {
+    pub(crate) fn preflight(&mut self, stop: &AtomicBool) -> Result<Option<String>, String> {
         let checks = Checks { cluster: self.cluster, namespace: &self.namespace.of_run(0) };
         self.latency = self.latency.max(checks.preflight(self.plan.needs, &|| stop.load(Ordering::SeqCst))?);
         let Some(command) = &self.cluster.common.version else { return Ok(None) };

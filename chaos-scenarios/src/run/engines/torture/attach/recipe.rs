@@ -88,7 +88,7 @@ impl Cluster {
     ///
     /// # Errors
     /// If the recipe is invalid.
-    pub fn load(path: &Path) -> Result<Option<Self>, String> {
+    pub(crate) fn load(path: &Path) -> Result<Option<Self>, String> {
         // A pipe can be read only once.
         let Some(Ok(text)) = path.is_file().then(|| text_file::read(path, FILE_BYTES_MAX)) else {
             return Ok(None);
@@ -188,7 +188,7 @@ impl Cluster {
     }
 
     /// The name and the description for the report.
-    pub fn title(&self) -> (&str, &str) {
+    pub(crate) fn title(&self) -> (&str, &str) {
         (&self.common.name, &self.common.about)
     }
 
