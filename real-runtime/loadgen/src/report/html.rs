@@ -30,7 +30,7 @@ h2 { font-size: 1.1rem; margin-top: 2.5rem; }
 table { border-collapse: collapse; font-variant-numeric: tabular-nums; }
 th, td { padding: .15rem .8rem; text-align: right; border-bottom: 1px solid #8884; }
 th:first-child { text-align: left; font-weight: normal; }
-svg { width: 100%; margin-top: 1rem; }
+svg { width: 100%; margin-top: 1rem; overflow: visible; }
 ";
 
 /// A page with a table and two charts for each workload.
