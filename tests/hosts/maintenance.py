@@ -59,6 +59,12 @@ def recorded_since(time: str) -> int:
     return run(f"quorate export old.db --since {time}").stdout.count("\n") - 1
 
 
+def upgrade_to_release(released: str) -> None:
+    refuse("quorate upgrade lab --yes", "is older than c8cb122c", *HOSTS)
+    succeed(f"strip -o released {released}")
+    succeed("./released upgrade lab --binary released --yes")
+
+
 def upgrade() -> None:
     subprocess.run(["cc", "-x", "c", "-o", "broken", "-"], input=BROKEN, text=True, check=True)
     as_root(3, "mount -t tmpfs -o size=9m full /var/lib/quorate")
@@ -78,13 +84,14 @@ def upgrade() -> None:
 
 
 def main() -> None:
-    install_by_hand(os.environ["RELEASED"] + "/quorate")
+    install_by_hand(os.environ["OUTDATED"] + "/quorate")
     recorder = subprocess.Popen(shlex.split("quorate recorder old.db"), stderr=subprocess.DEVNULL)
     arguments = ["users-passwords.csv", "lab/certs/ca.crt", "sent.json", *(f"{it}:8883" for it in ADDRESSES)]
     fleet = subprocess.Popen(
         ["python", TOP / "tests/sensors/fleet.py", *arguments], stderr=subprocess.DEVNULL
     )
     wait_until("the sensors send", lambda: recorded_since("1d") > SENSORS)
+    upgrade_to_release(os.environ["RELEASED"] + "/quorate")
     upgrade()
 
     # The archive takes over from the recorder.

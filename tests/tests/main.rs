@@ -12,6 +12,7 @@ mod docs;
 mod export;
 mod fixtures;
 mod kill9;
+mod outdated_members;
 mod parser_fuzz;
 mod promised_to_programs;
 mod repo;

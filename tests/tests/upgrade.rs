@@ -1,17 +1,19 @@
-//! A rolling upgrade from a released version under load. Each node is stopped gracefully or killed, and
-//! restarts with the current version. Further restarts happen in between. `ci/upgrade` runs this.
+//! A rolling upgrade from the last release under load, while the archive records. Each node is stopped
+//! gracefully or killed, and restarts with the current version. Further restarts happen in between.
+//! `ci/upgrade` runs this.
 
 use crate::fixtures::releases::{Release, await_level};
 use broker_core::FeatureLevel;
 use broker_core::codec::{QoS, Version};
 use broker_core::internal::base::rng::Rng;
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tests::numbered::{NumberedSubscriber, Publisher, violations};
 use tests::workload::{Outcome, PublisherSpec, SubscriberSpec, Workload};
-use tests::{Cluster, Workdir, binary_under_test, number_from_env};
+use tests::{Cluster, Workdir, binary_under_test, eventually, number_from_env};
 
 /// The default number of upgrades.
 const UPGRADES: u64 = 10;
@@ -19,14 +21,14 @@ const UPGRADES: u64 = 10;
 /// The number of acknowledgements that count as progress of a publisher.
 const PROGRESS_MIN: u32 = 20;
 
-const PUBLISHERS: [PublisherSpec; 4] = [
+pub(crate) const PUBLISHERS: [PublisherSpec; 4] = [
     (1, Version::V3, "numbers/1", QoS::AtLeastOnce),
     (2, Version::V5, "numbers/2", QoS::ExactlyOnce),
     (3, Version::V5, "numbers/3", QoS::AtLeastOnce),
     (1, Version::V3, "numbers/4", QoS::ExactlyOnce),
 ];
 
-const SUBSCRIBERS: [SubscriberSpec; 2] = [
+pub(crate) const SUBSCRIBERS: [SubscriberSpec; 2] = [
     (2, Version::V5, "subscriber", "numbers/#", &[0, 1, 2, 3]),
     (3, Version::V3, "subscriber of 3.1.1", "numbers/#", &[0, 1, 2, 3]),
 ];
@@ -101,6 +103,8 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Report {
     let mut cluster =
         Cluster::builder(3).dir(&Workdir::with_binary(released)).config(Cluster::FOR_TRAFFIC).start();
     await_level(&mut cluster, level);
+    // On a busy host, the command can time out before a copy records.
+    eventually(|| cluster.run("archive add numbers/# --config 1.toml").status.success());
     for (version, name) in [(Version::V5, "absent worker"), (Version::V3, "absent worker of 3.1.1")] {
         NumberedSubscriber::subscribe(cluster.address(3), version, name, &[GROUP]);
     }
@@ -118,9 +122,15 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Report {
     let mut worker = NumberedSubscriber::subscribe(cluster.address(1), Version::V5, "new worker", &[GROUP]);
     worker.run(cluster.address(1), PUBLISHERS.len(), || {}).expect("the backlog of the group arrives");
     for publisher in &publishers {
-        check(publisher, &worker, &mut report);
+        check(publisher, worker.received(publisher.topic()), "the group", &mut report);
+        for node in cluster.nodes() {
+            let archived = archived_numbers(&cluster, node, publisher.topic());
+            check(publisher, &archived, &format!("the archive of node {node}"), &mut report);
+        }
         report.messages += publisher.sent();
-        subscribers.iter().for_each(|(subscriber, _)| check(publisher, subscriber, &mut report));
+        for (subscriber, _) in &subscribers {
+            check(publisher, subscriber.received(publisher.topic()), "a subscriber", &mut report);
+        }
     }
     report
 }
@@ -199,18 +209,32 @@ impl RollingUpgrade<'_> {
     }
 }
 
-/// Counts the lost and duplicated messages, and collects all violations.
-fn check(publisher: &Publisher, subscriber: &NumberedSubscriber, report: &mut Report) {
-    let received = subscriber.received(publisher.topic());
+/// The sorted numbers on `topic` in an export of `node`, which must report no gap.
+fn archived_numbers(cluster: &Cluster, node: u8, topic: &str) -> Vec<u64> {
+    let export =
+        cluster.run(&format!("export {topic} --format jsonl --raw --config {node}.toml")).assert_success();
+    // A publisher's last message has no number, which causes the only expected warning.
+    assert!(export.stderr.lines().all(|line| line.contains("not a number")), "{}", export.stderr);
+    let number = |line| {
+        let row: Value = serde_json::from_str(line).expect(line);
+        row["payload"].to_string().trim_matches('"').parse().ok()
+    };
+    let mut numbers = Vec::from_iter(export.stdout.lines().filter_map(number));
+    numbers.sort_unstable();
+    numbers
+}
+
+/// Counts the lost and duplicated messages among those that `receiver` has, and collects all violations.
+fn check(publisher: &Publisher, received: &[u64], receiver: &str, report: &mut Report) {
     let once: BTreeSet<u64> = received.iter().copied().collect();
     report.lost += publisher.acknowledged().difference(&once).count();
     if publisher.qos() == QoS::ExactlyOnce {
         report.duplicated += received.len() - once.len();
     }
     let found = violations(publisher.qos(), publisher.sent(), publisher.acknowledged(), received);
-    report
-        .violations
-        .extend(found.into_iter().map(|violation| format!("{}: {violation}", publisher.topic())));
+    report.violations.extend(
+        found.into_iter().map(|violation| format!("{} to {receiver}: {violation}", publisher.topic())),
+    );
     assert_eq!(
         publisher.acknowledged().len() as u64,
         publisher.sent(),

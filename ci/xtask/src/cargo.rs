@@ -158,6 +158,10 @@ pub(crate) fn rolling_upgrade_test() -> Command {
     ignored_test("upgrade::rolling_upgrades_lose_and_duplicate_nothing")
 }
 
+pub(crate) fn outdated_members_test() -> Command {
+    ignored_test("outdated_members::they_are_refused_and_both_ways_to_upgrade_lose_nothing")
+}
+
 fn ignored_test(name: &str) -> Command {
     cargo(&format!("test --test {INTEGRATION} -- --ignored --exact --nocapture {name}"))
 }

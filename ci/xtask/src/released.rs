@@ -1,4 +1,4 @@
-//! The released commits, whose data directories and cluster members every later version must understand.
+//! The released commits, whose data every later version must open. A rolling upgrade starts from the last one.
 
 use crate::error::{Error, Result};
 use crate::process::CommandExt;

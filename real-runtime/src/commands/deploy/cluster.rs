@@ -3,7 +3,7 @@
 use super::host::RemoteHost;
 use super::lab::Lab;
 use super::session::{SessionError, SudoPassword};
-use super::wait_until;
+use super::{outdated, wait_until};
 use crate::commands::output::print_line;
 use quorate_common::address::{Address, Host};
 use quorate_common::admin_types::archive::ArchiveStatus;
@@ -25,7 +25,7 @@ struct ListedMember {
     node: u32,
     address: String,
     standing: String,
-    /// Older versions omit it.
+    /// Outdated releases omit it. Their members are listed before [`outdated::check`] refuses them.
     #[serde(default)]
     is_leaving: bool,
 }
@@ -73,6 +73,8 @@ impl Cluster {
                 Err(error) => errors.push(error.to_string()),
             }
         }
+        // An outdated release may be unable to list its members.
+        outdated::check(&mut cluster)?;
         Err(Failure::run(match errors.is_empty() {
             true => "the cluster has no other host; deploy a new one, and restore a backup (docs/guide/recovery.md)".to_owned(),
             false => format!("no host can list the members:\n  {}", errors.join("\n  ")),
@@ -195,8 +197,10 @@ pub(super) fn await_settled(host: &mut RemoteHost, timeout: Duration) -> Result<
         if !host.admin::<Listing>(&["members"])?.is_ok_and(|listing| listing.is_settled) {
             return Ok(Err("replicas are being moved".to_owned()));
         }
-        // A cluster with an older member has no archive.
-        let ArchiveStatus { copies, .. } = host.admin(&["archive"])?.unwrap_or_default();
+        let copies = match host.admin::<ArchiveStatus>(&["archive"])? {
+            Ok(status) => status.copies,
+            Err(why) => return Ok(Err(why)),
+        };
         let mut problems = copies.into_iter().filter_map(|copy| {
             let problem = match copy.status {
                 // A full copy has its own alert, and waiting does not help.

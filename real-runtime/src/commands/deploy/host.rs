@@ -43,6 +43,8 @@ pub(super) struct Facts {
     pub(super) installed: Option<String>,
     pub(super) running: Option<String>,
     pub(super) version: Option<String>,
+    /// Whether the installed program or the running one is a release before `c8cb122c`.
+    pub(super) is_outdated: bool,
     /// A node's data directory that is not empty.
     pub(super) data_directory: Option<String>,
 }

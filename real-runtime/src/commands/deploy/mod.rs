@@ -3,7 +3,7 @@
 //!
 //! Each command locks its hosts, checks them, shows its plan, and then runs steps that can be repeated. It derives
 //! the remaining steps from the state of the hosts, so an interrupted command needs no cleanup. It talks to a node
-//! through that host's own program, so it needs no route to the HTTP API, and works with older versions.
+//! through that host's own program, so it needs no route to the HTTP API, and works with another version.
 
 mod checks;
 mod cluster;
@@ -11,6 +11,7 @@ pub(super) mod create;
 mod host;
 pub(super) mod joining;
 mod lab;
+mod outdated;
 mod program;
 pub(super) mod rolling;
 mod session;

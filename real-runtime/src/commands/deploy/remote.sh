@@ -59,6 +59,10 @@ facts() {
     [ ! -f "$program" ] || echo "version = '$("$program" --version)'"
     pid=$(unit MainPID)
     [ "$pid" = 0 ] || echo "running = '$(checksum "/proc/$pid/exe")'"
+    # The releases before c8cb122c do not know this command.
+    for file in "$program" "/proc/$pid/exe"; do
+        if "$file" archive --help 2>&1 | grep -q 'unrecognized subcommand'; then echo "is_outdated = true" && break; fi
+    done
     for data in "$state"/node-* "$state/data"; do
         if [ -n "$(ls -A "$data" 2>/dev/null)" ]; then echo "data_directory = '$data'" && break; fi
     done

@@ -51,6 +51,9 @@ pub(in crate::commands) fn upgrade(
 ) -> Result<(), Failure> {
     let mut programs = Programs::new(&binaries.binary)?;
     let (mut cluster, members) = open(existing)?;
+    if cluster.members.len() > 1 {
+        super::outdated::check(&mut cluster)?;
+    }
     let (mut outdated, mut rows) = (Vec::new(), Vec::new());
     for member in members {
         let index = cluster.connect(&member.address)?;
