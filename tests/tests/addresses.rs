@@ -53,8 +53,6 @@ fn members_connect_by_host_name_with_matching_certificates() {
     let mut founders = [1, 2].map(|node| start(node, &[1, 2]));
     await_ready(&mut founders);
     let mut joiner = start(3, &[1]);
-    // Until the feature level rises, the cluster may include members that do not support host names.
-    founders[0].expect_log("the cluster raised its feature level");
     let name = format!("localhost:{}", ports[2]);
     dir.succeed(&format!("members --config 1.toml join 3 {name} --wait"));
     joiner.expect_line("cluster ready");

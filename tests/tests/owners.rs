@@ -4,7 +4,7 @@
 use broker_core::codec::packet::Connect;
 use broker_core::codec::{ReasonCode, Version};
 use std::net::SocketAddr;
-use tests::{Broker, Client, Cluster, ConnectExt as _, eventually};
+use tests::{Broker, Client, Cluster, ConnectExt as _};
 
 fn connect(address: SocketAddr, version: Version, client_id: &str, user: Option<&str>) -> Client {
     let connect = Connect { user_name: user.map(Into::into), ..Connect::new(version, client_id) };
@@ -47,14 +47,5 @@ fn a_session_of_one_node_is_kept_from_other_users() {
 #[test]
 fn a_session_of_a_cluster_is_kept_from_other_users() {
     let cluster = Cluster::of_three();
-    let (here, there) = (cluster.address(1), cluster.address(2));
-    // Sessions have owners only once all members have reported that they support feature level 2.
-    let mut probe = 0;
-    eventually(|| {
-        probe += 1;
-        let name = format!("probe {probe}");
-        connect(here, Version::V5, &name, Some("alice")).accepted();
-        connect(there, Version::V5, &name, Some("bob")).answer.reason.is_error()
-    });
-    assert_only_the_owner_resumes(here, there);
+    assert_only_the_owner_resumes(cluster.address(1), cluster.address(2));
 }

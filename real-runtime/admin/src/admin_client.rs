@@ -1,5 +1,6 @@
 //! The admin client for a cluster. It tries the members in turn until one responds.
 
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, Refusal, ReplicaCountError};
@@ -9,11 +10,10 @@ use quorate_common::address::Address;
 use quorate_common::config::ClusterOptions;
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
+use quorate_common::version::OUTDATED_CLUSTER;
 use quorate_node::node::member_calls::UNKNOWN_CALL;
 use quorate_node::peer::address_overrides;
-use quorate_node::peer::admin_protocol::{
-    AdminRequest, AdminResponse, DIRECTORY_PATH, decode, encode, uses_host_name,
-};
+use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse, DIRECTORY_PATH, decode, encode};
 use quorate_node::peer::frames::read_frame;
 use quorate_node::peer::handshake::{
     ANY_NODE, HandshakeError, Identity, OPERATOR, dial, nonce, with_timeout,
@@ -41,8 +41,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// Polling interval for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// How often, and at what interval, to retry a membership change that needs a feature which the cluster has
-/// not enabled yet. The cluster enables new features shortly after its last member has started.
+/// How often, and at what interval, to retry while a cluster that has just started has yet to raise its
+/// feature level.
 const FEATURE_LEVEL_RETRIES: u32 = 4;
 const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -86,16 +86,6 @@ pub enum AdminError {
     Lost(#[from] io::Error),
     #[error("the member runs an incompatible version; use the `quorate` binary of that version")]
     NotUnderstood,
-    #[error(
-        "some members run a version without support for host names; upgrade them first, or use an IP address"
-    )]
-    HostNamesUnsupported,
-    /// The member's version cannot change the replica count.
-    #[error("{}", ReplicaCountError::NotUpgraded)]
-    FixedReplicaCount,
-    /// The member's version cannot change an address.
-    #[error("{}", Refusal::FixedAddresses)]
-    FixedAddresses,
     #[error("this node is not a member of the cluster; pass the configuration of a member with --config")]
     NotMember,
     /// The relaying node has refused the request, and would refuse it for every member.
@@ -187,30 +177,35 @@ impl<N: Net> OperatorClient<N> {
         Self::over(self.transport.clone(), vec![(node, address)], BTreeMap::new())
     }
 
-    /// Asks the current member which peers it has no link to. `None` if its version does not report
-    /// that.
+    /// Asks the current member which peers it has no link to.
     ///
     /// # Errors
     /// If the member does not respond.
-    pub async fn links(&mut self) -> Result<Option<Lost>, Failure> {
-        let (node, address) = self.members[self.current].clone();
-        match self.request_from(node, &address, &AdminRequest::Links).await {
-            Ok(AdminResponse::Links(lost)) => Ok(Some(lost)),
-            Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
-            Err(error) => Err(unreachable_failure(&[(node, address, error)])),
+    pub async fn links(&mut self) -> Result<Lost, Failure> {
+        match self.request_from_current(&AdminRequest::Links).await? {
+            (_, AdminResponse::Links(lost)) => Ok(lost),
+            (node, _) => Err(unexpected_response(node)),
         }
     }
 
-    /// Fetches the JSON of the monitoring query `path` from the current member. `None` if the member's
-    /// version does not support such queries.
+    /// Fetches the JSON of the monitoring query `path` from the current member.
     ///
     /// # Errors
     /// If the member does not respond, or rejects the request.
-    pub async fn inspect(&mut self, path: &str) -> Result<Option<String>, Failure> {
+    pub async fn inspect(&mut self, path: &str) -> Result<String, Failure> {
+        match self.request_from_current(&AdminRequest::Look(path.to_owned())).await? {
+            (_, AdminResponse::Seen(json)) => json.map_err(Failure::run),
+            (node, _) => Err(unexpected_response(node)),
+        }
+    }
+
+    async fn request_from_current(
+        &mut self,
+        request: &AdminRequest,
+    ) -> Result<(NodeId, AdminResponse), Failure> {
         let (node, address) = self.members[self.current].clone();
-        match self.request_from(node, &address, &AdminRequest::Look(path.to_owned())).await {
-            Ok(AdminResponse::Seen(json)) => json.map(Some).map_err(Failure::run),
-            Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
+        match self.request_from(node, &address, request).await {
+            Ok(response) => Ok((node, response)),
             Err(error) => Err(unreachable_failure(&[(node, address, error)])),
         }
     }
@@ -241,7 +236,7 @@ impl<N: Net> OperatorClient<N> {
 
     /// Completes the cluster `directory` with the members' former addresses, which the response to `Members`
     /// omits. That takes another request, so it is done only if the configured addresses differ from those in
-    /// `directory`. If a member does not support the request, its version records no former addresses.
+    /// `directory`.
     async fn with_former_addresses(&mut self, directory: Directory) -> Directory {
         let differs = |(node, listed): (&NodeId, &Address)| {
             directory
@@ -252,12 +247,38 @@ impl<N: Net> OperatorClient<N> {
         if !self.configured.iter().any(differs) {
             return directory;
         }
+        self.whole_directory().await.ok().flatten().unwrap_or(directory)
+    }
+
+    /// The current member's directory, with its feature level and the former addresses. `None` if the
+    /// member's release cannot send those.
+    async fn whole_directory(&mut self) -> Result<Option<Directory>, Failure> {
         let (node, address) = self.members[self.current].clone();
-        let response =
-            self.request_from(node, &address, &AdminRequest::Look(DIRECTORY_PATH.to_owned())).await;
-        let Ok(AdminResponse::Seen(Ok(json))) = response else { return directory };
-        let bytes = serde_json::from_str::<Vec<u8>>(&json).ok();
-        bytes.and_then(|bytes| Directory::decode(&bytes).ok()).unwrap_or(directory)
+        match self.request_from(node, &address, &AdminRequest::Look(DIRECTORY_PATH.to_owned())).await {
+            Ok(AdminResponse::Seen(Ok(json))) => {
+                let bytes = serde_json::from_str::<Vec<u8>>(&json).ok();
+                let directory = bytes.and_then(|bytes| Directory::decode(&bytes).ok());
+                directory.map(Some).ok_or_else(|| unexpected_response(node))
+            }
+            Ok(_) | Err(AdminError::NotUnderstood) => Ok(None),
+            Err(error) => Err(unreachable_failure(&[(node, address, error)])),
+        }
+    }
+
+    /// Checks that a node of this version could become a member. Call it after [`Self::directory`], which
+    /// selects a member that responds.
+    ///
+    /// # Errors
+    /// If the cluster stays below [`FeatureLevel::OLDEST_SERVED`], or the member does not respond.
+    pub async fn check_joinable(&mut self) -> Result<(), Failure> {
+        for _ in 0..FEATURE_LEVEL_RETRIES {
+            match self.whole_directory().await? {
+                Some(directory) if directory.level() >= FeatureLevel::OLDEST_SERVED => return Ok(()),
+                Some(_) => sleep(FEATURE_LEVEL_RETRY_DELAY).await,
+                None => break,
+            }
+        }
+        Err(Failure::run(OUTDATED_CLUSTER))
     }
 
     /// Polls until a member returns a cluster directory of at least `version`.
@@ -384,20 +405,6 @@ impl<N: Net> OperatorClient<N> {
             let (node, address) = self.members[self.current].clone();
             match self.request_from(node, &address, request).await {
                 Ok(response) => return Ok((node, response)),
-                Err(AdminError::NotUnderstood)
-                    if matches!(request, AdminRequest::Change(Change::Address { .. })) =>
-                {
-                    errors.push((node, address, AdminError::FixedAddresses));
-                }
-                Err(AdminError::NotUnderstood) if matches!(request, AdminRequest::Change(change) if uses_host_name(change)) =>
-                {
-                    errors.push((node, address, AdminError::HostNamesUnsupported));
-                }
-                Err(AdminError::NotUnderstood)
-                    if matches!(request, AdminRequest::Change(Change::Replicas(_))) =>
-                {
-                    errors.push((node, address, AdminError::FixedReplicaCount));
-                }
                 Err(error @ AdminError::RelayRefused(_)) => return Err(vec![(node, address, error)]),
                 Err(error) => errors.push((node, address, error)),
             }

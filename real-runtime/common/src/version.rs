@@ -2,6 +2,11 @@
 
 use std::sync::OnceLock;
 
+/// Why a node of this version cannot join a cluster, with both ways to upgrade that cluster.
+pub const OUTDATED_CLUSTER: &str = "the cluster is below feature level 6, so this version cannot join it. First \
+    stop all members, install this version on each, and start them; or upgrade them one by one to release \
+    c8cb122c (docs/guide/operations.md#from-a-release-before-c8cb122c)";
+
 static TEXT: OnceLock<&'static str> = OnceLock::new();
 
 /// Records the text of `--version`, such as `0.1.1 (8570a3e1)`. Later calls have no effect.

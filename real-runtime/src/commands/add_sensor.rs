@@ -217,7 +217,7 @@ fn needs_rule(api: &mut Api, name: &str) -> Result<bool, Failure> {
 }
 
 fn archive_warning(api: &mut Api, topic: &str) -> Option<String> {
-    // An older or federated cluster has no archive to point to.
+    // A federated cluster has no archive to point to.
     let filters = api.get::<ArchiveStatus>("/archive").ok()?.policy.unwrap_or_default().filters;
     let name = TopicName::parse(topic.into()).ok()?;
     let is_archived = filters

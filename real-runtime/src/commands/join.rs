@@ -26,6 +26,7 @@ use quorate_node::peer::handshake::{INVITED, Identity};
 use quorate_node::transport::SecureNet;
 use quorate_node::transport::tls::Keys;
 use quorate_node::transport::{Net as _, TokioNet};
+use quorate_server::inheritance::error::BundleError;
 use quorate_server::inheritance::settings::Settings;
 use quorate_server::serve;
 use quorate_server::serve::ServeArgs;
@@ -197,6 +198,7 @@ fn join_cluster(
     let configure = |node: u32| write_files(token, host, node, &bundle, &settings);
     let mut client = client_from_config(&checked(configure(provisional)?)?, Path::new(CONFIG_FILE))?;
     let directory = tasks.block_on(runtime, client.directory())?;
+    tasks.block_on(runtime, client.check_joinable())?;
     let address = host.at(token.ports.members);
     let node =
         choose_node_id(&address.to_string(), pending_node_id(Path::new(PENDING_CONFIG_FILE)), &directory);
@@ -233,15 +235,6 @@ fn join_cluster(
     for warning in settings.listeners.iter().flat_map(|listeners| listeners.warnings(host)) {
         // Ignore write errors: the node can serve without this warning.
         let _ = writeln!(io::stderr(), "warning: {warning} in {CONFIG_FILE}, and restart this node");
-    }
-    if settings.is_partial {
-        // Ignore write errors: the node can serve without this warning.
-        let _ = writeln!(
-            io::stderr(),
-            "warning: the members run an older version, which sends only users and [[acl]] rules; copy \
-             their other client options, such as `client_id_prefixes` and [limits], to {CONFIG_FILE}, \
-             and restart this node"
-        );
     }
     Ok(node)
 }
@@ -323,7 +316,7 @@ async fn fetch_bundle(
     let secret = Secret::from_bytes(token.key.clone());
     let identity =
         Identity { cluster: token.cluster.clone(), node: INVITED, life: token.expires_at_s, secret };
-    let (mut errors, mut partial) = (Vec::new(), None);
+    let mut errors = Vec::new();
     for address in contacts {
         let resolved = match net.look_up(address).await {
             Ok(resolved) => resolved,
@@ -335,15 +328,11 @@ async fn fetch_bundle(
         for socket_address in resolved {
             match request_from_any_node(&net, &identity, address, socket_address, &AdminRequest::Papers).await
             {
-                Ok(AdminResponse::Papers(bundle)) => {
-                    match Settings::decode(&bundle.rules, &token.ca_certificate) {
-                        Ok(settings) if settings.is_partial => partial = partial.or(Some((bundle, settings))),
-                        Ok(settings) => return Ok((bundle, settings)),
-                        Err(why) => {
-                            errors.push(format!("{address}: {why}"));
-                        }
-                    }
-                }
+                Ok(AdminResponse::Papers(bundle)) => match Settings::decode(&bundle.rules) {
+                    Ok(settings) => return Ok((bundle, settings)),
+                    Err(why @ BundleError::OutdatedMember) => return Err(Failure::run(why.to_string())),
+                    Err(why) => errors.push(format!("{address}: {why}")),
+                },
                 Ok(_) => {
                     errors.push(format!("{address}: the member did not send a join bundle; see its log"));
                 }
@@ -351,12 +340,10 @@ async fn fetch_bundle(
             }
         }
     }
-    partial.ok_or_else(|| {
-        Failure::run(format!(
-            "no member accepted the invitation ({}); fix the cause and try again, or name a member with --via",
-            errors.join("; ")
-        ))
-    })
+    Err(Failure::run(format!(
+        "no member accepted the invitation ({}); fix the cause and try again, or name a member with --via",
+        errors.join("; ")
+    )))
 }
 
 /// A node ID that no current or former member has used.

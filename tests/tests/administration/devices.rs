@@ -270,16 +270,6 @@ fn a_silence_rule_excludes_topics_at_all_nodes() {
 }
 
 #[test]
-fn exclusions_are_refused_while_a_member_may_be_older() {
-    const WATCH: &str = "topics watch lab/# --after 1h --except lab/+/status --config 1.toml";
-    let mut nodes = Cluster::builder(3).shards(2).build();
-    nodes.start_nodes(&[1, 2]);
-    nodes.run(WATCH).assert_error(1, "an older member would ignore the exclusions");
-    nodes.start_all();
-    eventually(|| nodes.run(WATCH).status.success());
-}
-
-#[test]
 fn a_refused_login_is_traced_without_its_password_and_recorded_across_a_restart() {
     let mut nodes = secured(1);
     let mut trace = nodes.start("trace esp --config 1.toml");

@@ -363,7 +363,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
             let idle = self.connections.borrow_mut().remove(&node);
             let (mut client, path) = (idle.unwrap_or_else(|| client.for_one(node, address)), path(node));
             requests.spawn_local(async move {
-                let body = timeout(RESPONSE_TIMEOUT, client.inspect(&path)).await.ok()?.ok()??;
+                let body = timeout(RESPONSE_TIMEOUT, client.inspect(&path)).await.ok()?.ok()?;
                 Some((node, client, body))
             });
         }

@@ -73,11 +73,9 @@ impl HttpRelay {
         }
         let message = serde_json::from_slice(&body).map(|ErrorBody { error }| plain(&error).into_owned());
         Err(match (status, message) {
-            (StatusCode::NOT_FOUND, _) | (_, Err(_)) => AdminError::RelayRefused(format!(
-                "{} returned {status}; check the address, or for an older version, pass only a member's \
-                 configuration with --config",
-                client.address()
-            )),
+            (StatusCode::NOT_FOUND, _) | (_, Err(_)) => {
+                AdminError::RelayRefused(format!("{} returned {status}; check the address", client.address()))
+            }
             (StatusCode::SERVICE_UNAVAILABLE, Ok(message)) => io::Error::other(message).into(),
             (StatusCode::UNAUTHORIZED, Ok(message)) => {
                 AdminError::RelayRefused(format!("{message} (for this command: --token-file FILE)"))

@@ -20,8 +20,7 @@ pub(super) struct MemberLink {
     pub(super) down_s: Option<u64>,
 }
 
-/// Merges all nodes' observations of cluster health. Members that run an older version report no
-/// observation.
+/// Merges all nodes' observations of cluster health.
 pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> Health {
     let others = responses.iter().filter(|(node, _)| **node != own.node);
     let others: Vec<Health> = others.filter_map(|(_, response)| response.health.clone()).collect();

@@ -98,7 +98,7 @@ impl Surveyor {
         };
         let response = client.request_from(ANY_NODE, address, &AdminRequest::Members).await?;
         let AdminResponse::Members(directory) = response else { return Err(AdminError::NotUnderstood) };
-        // An older version does not know the call, and may have met every member.
+        // A member that does not know the call may have met every member.
         let introduced = introduced.unwrap_or_else(|| directory.members().keys().copied().collect());
         Ok(Answer::Started { directory, introduced })
     }

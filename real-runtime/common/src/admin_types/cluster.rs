@@ -2,7 +2,6 @@
 
 use super::Verbatim;
 use super::node::{Alert, Client, LogEvent, Report, RetainedMessage, SessionHome, Subscription};
-use crate::config::ArchitectureOption;
 use broker_core::view::health::{GroupState, Problem, Tolerance};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -47,14 +46,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Whether the architecture has quorums. For older versions this is derived from its name.
+    /// Whether the architecture has quorums.
     pub fn has_quorums(&self) -> bool {
-        let by_name = || {
-            self.architecture.as_deref().is_none_or(|name| {
-                ArchitectureOption::all().any(|(known, it)| known == name && it.is_replicated())
-            })
-        };
-        self.health.has_quorums.unwrap_or_else(by_name)
+        self.health.has_quorums.unwrap_or(true)
     }
 }
 

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 pub struct NodeStatus<S = ShardReport> {
     pub report: Option<Verbatim<Report>>,
     pub shards: Vec<S>,
-    /// The node's observation of cluster health. Older versions report none.
+    /// The node's observation of cluster health.
     #[serde(deserialize_with = "none_if_invalid")]
     pub health: Option<Health>,
     pub alerts: Vec<Verbatim<Alert>>,
@@ -29,7 +29,7 @@ pub struct NodeStatus<S = ShardReport> {
 pub struct Report {
     pub time_ms: u64,
     pub version: String,
-    /// The Git commit of the program. Absent for older versions, and for a build without Git.
+    /// The Git commit of the program. Absent for a build without Git.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     pub uptime_s: u64,
@@ -58,7 +58,7 @@ pub struct Report {
     pub is_checking_backlog: bool,
     /// The URLs of the node's monitoring listeners. A host may be a wildcard address, such as `0.0.0.0`.
     pub dashboards: Vec<String>,
-    /// The URLs of the node's client listeners. A host may be a wildcard address. Older versions report none.
+    /// The URLs of the node's client listeners. A host may be a wildcard address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<String>,
     /// Why the node could not return after a restart, although it runs. Absent if it could.

@@ -16,7 +16,6 @@ struct StoredSilenceRule {
     after_s: u64,
     /// The time from which silence counts, as Unix time.
     since_ms: u64,
-    /// Members below `FeatureLevel::WATCH_EXCLUSIONS` ignore this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     except: Vec<String>,
 }

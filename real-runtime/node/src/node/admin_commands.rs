@@ -113,8 +113,8 @@ impl<S: Stream> Node<S> {
     }
 
     /// Waits while the cluster is about to raise its feature level, for at most [`LEVEL_RAISE_TIMEOUT`]. A
-    /// raise needs all members, so a cluster that loses a member before the raise lacks the new features
-    /// until that member returns.
+    /// raise above level 6 needs all members, so a cluster that loses a member before the raise lacks the new
+    /// features until that member returns.
     #[doc(hidden)]
     pub async fn await_level_raise(shared: &SharedNode<S>) {
         let raised = poll_fn(|context| {

@@ -6,14 +6,14 @@ use super::{Node, SharedNode};
 use crate::access::rules::RuleList;
 use crate::node::inspect::request::ApiRequest;
 use crate::peer::admin_protocol::{
-    AdminRequest, AdminResponse, DIRECTORY_PATH, JoinBundle, decode, encode, is_valid_change, uses_host_name,
+    AdminRequest, AdminResponse, DIRECTORY_PATH, JoinBundle, decode, encode, is_valid_change,
 };
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::INVITED;
 use crate::transport::Stream;
+use broker_core::Input;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Directory, Refusal};
-use broker_core::{FeatureLevel, Input};
+use broker_core::membership::{Change, Refusal};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -67,13 +67,6 @@ impl AdminState {
 }
 
 impl<S: Stream> Node<S> {
-    /// Whether all members can dial the address in `change`. Host names require a cluster feature
-    /// level above [`FeatureLevel::FIRST`].
-    fn can_dial(&self, change: &Change) -> bool {
-        let level = self.broker.directory().map(Directory::level).unwrap_or_default();
-        level > FeatureLevel::FIRST || !uses_host_name(change)
-    }
-
     /// Sets the source of the secrets handed to invited nodes. Without a source, their requests are
     /// refused.
     #[doc(hidden)]
@@ -190,7 +183,7 @@ async fn handle_request<S: Stream>(
             let calls = shared.borrow().member_calls();
             AdminResponse::Seen(calls.run(&name, &json).await)
         }
-        AdminRequest::Change(change) if is_valid_change(&change) && shared.borrow().can_dial(&change) => {
+        AdminRequest::Change(change) if is_valid_change(&change) => {
             let request = shared.borrow_mut().request_change(change.clone());
             let decision = timeout(DECISION_TIMEOUT, decision(shared, request)).await;
             shared.borrow_mut().admin.pending.remove(&request);

@@ -6,12 +6,12 @@ use crate::access::{Entry, FileAccess, limits, qos0_upgrades, revocations, rules
 use crate::auth::{Passwords, SCRAM};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
+use broker_core::Connected;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::SETTINGS_BYTES_MAX;
 use broker_core::internal::admin::{self, AdminError, Command, Settings, SettingsChange};
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::view::ListQuery;
-use broker_core::{Connected, FeatureLevel};
 use quorate_common::config::{AclRule, AdmissionLimits, Config, Listeners, ProtectionOptions};
 use serde_json::json;
 use std::cell::OnceCell;
@@ -33,8 +33,6 @@ const OWNERLESS_SESSIONS_MAX: usize = 4_096;
 
 /// The batch size for committing a settings update that is too large for a single change.
 const BATCH_BYTES: usize = 512 << 10;
-/// The first feature level at which the settings may exceed the size limit of a single change.
-const LARGE_SETTINGS_LEVEL: FeatureLevel = FeatureLevel::new(4);
 
 /// Passes the admission limits and the fingerprints of revoked keys to the listeners. It is called
 /// while the node is borrowed.
@@ -201,13 +199,7 @@ impl<S: Stream> Node<S> {
         change: SettingsChange,
     ) -> Result<(), AdminError> {
         let size = |(key, value): &Entry| key.len() + value.as_ref().map_or(0, |value| value.len());
-        let is_large = change.entries.iter().map(size).sum::<usize>() > SETTINGS_BYTES_MAX;
-        if is_large {
-            Self::await_level_raise(shared).await;
-        }
-        if !is_large
-            || shared.borrow().directory().is_some_and(|directory| directory.level() < LARGE_SETTINGS_LEVEL)
-        {
+        if change.entries.iter().map(size).sum::<usize>() <= SETTINGS_BYTES_MAX {
             return Self::execute_command(shared, Command::ChangeSettings(change)).await.map(drop);
         }
         // Try the whole change on a copy of the settings first, so that a refused change commits no entry.

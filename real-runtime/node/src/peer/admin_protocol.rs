@@ -117,22 +117,10 @@ pub(crate) fn is_valid_change(change: &Change) -> bool {
     }
 }
 
-/// Whether `change` gives a member a host name rather than an IP address. Members that support only
-/// the first cluster feature level (the oldest release) cannot dial host names.
-pub fn uses_host_name(change: &Change) -> bool {
-    let address = match change {
-        Change::Join { member, .. } => &member.address,
-        Change::Replace { address, .. } | Change::Address { address, .. } => address,
-        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return false,
-    };
-    matches!(address.parse(), Ok(Address::Name(..)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::{
         AdminRequest, AdminResponse, Bytes, Change, Directory, NodeId, decode, encode, is_valid_change,
-        uses_host_name,
     };
     use crate::peer::frames::HEADER_BYTES;
     use broker_core::membership::Member;
@@ -181,10 +169,8 @@ mod tests {
             node: NodeId(node),
             member: Member::plain(NodeId(node), address),
         };
-        assert!(is_valid_change(&join(4, "[::1]:7004")) && !uses_host_name(&join(4, "[::1]:7004")));
-        assert!(
-            is_valid_change(&join(4, "broker-4.lab:7001")) && uses_host_name(&join(4, "broker-4.lab:7001"))
-        );
+        assert!(is_valid_change(&join(4, "[::1]:7004")));
+        assert!(is_valid_change(&join(4, "broker-4.lab:7001")));
         assert!(!is_valid_change(&join(0, "[::1]:7004")) && !is_valid_change(&join(4, "somewhere")));
         let replace = |new, address: &str| Change::Replace {
             old: NodeId(1),

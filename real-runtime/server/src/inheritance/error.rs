@@ -1,6 +1,7 @@
 //! Errors in collecting and decoding the secrets and settings for a joining node.
 
 use quorate_common::error::Failure;
+use quorate_common::version::OUTDATED_CLUSTER;
 use std::error::Error;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -19,7 +20,8 @@ pub enum BundleError {
     /// The member's configuration file has lost all its access rules since startup.
     RulesRemoved(PathBuf),
     EncodeToml(toml::ser::Error),
-    DecodeToml(toml::de::Error),
+    /// The member's release sends no settings.
+    OutdatedMember,
     Json(serde_json::Error),
 }
 
@@ -41,7 +43,7 @@ impl fmt::Display for BundleError {
                 path.display()
             ),
             Self::EncodeToml(error) => write!(f, "cannot encode the settings: {error}"),
-            Self::DecodeToml(error) => write!(f, "invalid TOML in the settings: {}", error.message()),
+            Self::OutdatedMember => f.write_str(OUTDATED_CLUSTER),
             Self::Json(error) => write!(f, "invalid JSON in the settings: {error}"),
         }
     }

@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// The first line of a PEM-encoded CRL.
-pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
+const BEGIN: &str = "-----BEGIN X509 CRL-----";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Returns, in PEM, the CRLs that apply to the CA in `ca` but are stored outside that file: in the

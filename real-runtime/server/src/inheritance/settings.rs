@@ -3,23 +3,12 @@
 //! Every option is inherited unless [`LOCAL`] lists it, so a new option cannot be forgotten. If an
 //! option names a file, the file is copied too.
 //!
-//! The settings are sent in `JoinBundle::rules`. Older versions send only `[[acl]]` tables in that
-//! field, and paste the received text into their configuration before `[tls]`. The format is
-//! compatible with both old and new receivers:
-//!
-//! ```text
-//! # inherited: {"options": ..., "files": ...}    everything, for current versions
-//! upgrade_quorate_to_join = true                 only if the lines below are not enough
-//! client_id_prefixes = ["%u:"]                   everything but [tls], for older versions
-//! [[acl]]
-//! ```
-//!
-//! Options at their default value are omitted, so an older version fails only on an unknown option
-//! that is actually in use. It fails before it requests to join.
+//! The settings are sent in `JoinBundle::rules`, as JSON after a prefix. Options at their default value are
+//! omitted, so an older version fails only on an unknown option that is in use. It fails before it requests
+//! to join.
 
 use super::error::BundleError;
 use super::listeners::InheritedListeners;
-use super::revocations;
 use super::tables::InheritedTables;
 use quorate_common::config::Config;
 use serde::{Deserialize, Serialize};
@@ -66,14 +55,9 @@ const LOCAL: &[&str] = &[
     "email",
 ];
 
-/// The prefix of the first line of the encoded settings. The rest of that line holds the settings
-/// as JSON.
+/// The prefix of the encoded settings. The rest of the first line holds the settings as JSON.
 const JSON_PREFIX: &str = "# inherited: ";
-/// A configuration line with a deliberately unknown option. It makes a joining node of an older
-/// version reject inherited settings that it could apply only in part.
-const NEEDS_UPGRADE: &str = "upgrade_quorate_to_join = true\n";
 
-const CLIENT_CA: &str = "tls.client_ca";
 /// The key of the cluster's CA option. A new member inherits the file that it names, although
 /// [`LOCAL`] excludes the rest of `[cluster]`, because the file may contain revocation lists.
 const CLUSTER_CA: &str = "cluster.ca";
@@ -85,19 +69,15 @@ pub struct Settings {
     options: Table,
     /// The contents of each input file, keyed by the option that names it.
     files: BTreeMap<String, String>,
-    /// The contents of the admin token's file, if the member has one. Older versions ignore it.
+    /// The contents of the admin token's file, if the member has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin_token: Option<String>,
     /// The member's `[[listener]]` tables, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub listeners: Option<InheritedListeners>,
-    /// The bridges and alert destinations in the member's file. Older versions ignore them.
+    /// The bridges and alert destinations in the member's file.
     #[serde(default)]
     pub tables: InheritedTables,
-    /// Whether these settings are incomplete, because the member that sent them runs an older
-    /// version and sends only its access rules.
-    #[serde(skip)]
-    pub is_partial: bool,
 }
 
 impl Settings {
@@ -126,52 +106,19 @@ impl Settings {
             toml::from_str("tls = { certificate = '', key = '' }").expect("a configuration");
         remove_equal(&mut options, &Table::try_from(defaults).expect("the defaults can be written as TOML"));
 
-        // A joining node of an older version cannot inherit `[tls]`. It writes a default section,
-        // which trusts the cluster's CA for clients, so it may join only if this member's section
-        // is equivalent. The comparison ignores `tls.connections_max`, which does not affect who
-        // may connect.
-        let mut legacy = options.clone();
-        remove(&mut legacy, "tls.connections_max");
-        let has_default_tls =
-            legacy.remove("tls").is_none_or(|tls| tls.as_table().is_some_and(Table::is_empty))
-                && files.len() == 2
-                && files.get(CLIENT_CA) == files.get(CLUSTER_CA)
-                && !files.values().any(|content| content.contains(revocations::BEGIN));
         let listeners = InheritedListeners::collect(&config, &config.listener, read)?;
-        let suits_old_versions = has_default_tls && listeners.is_none();
         let tables = InheritedTables::collect(&config)?;
-        let json = serde_json::to_string(&Settings {
-            options,
-            files,
-            admin_token,
-            listeners,
-            tables,
-            is_partial: false,
-        });
-        let json = json.map_err(BundleError::Json)?;
-        Ok(format!("{JSON_PREFIX}{json}\n{}{legacy}", if suits_old_versions { "" } else { NEEDS_UPGRADE }))
+        let json = serde_json::to_string(&Settings { options, files, admin_token, listeners, tables });
+        Ok(format!("{JSON_PREFIX}{}", json.map_err(BundleError::Json)?))
     }
 
-    /// Decodes `JoinBundle::rules`. `ca_pem` is the cluster's CA certificate in PEM.
+    /// Decodes `JoinBundle::rules`.
     ///
     /// # Errors
-    /// If the text is malformed.
-    pub fn decode(text: &str, ca_pem: &str) -> Result<Self, BundleError> {
-        let Some(json) = text.lines().next().and_then(|line| line.strip_prefix(JSON_PREFIX)) else {
-            let options = text.parse().map_err(BundleError::DecodeToml)?;
-            let files =
-                BTreeMap::from([CLIENT_CA, CLUSTER_CA].map(|key| (key.to_owned(), ca_pem.to_owned())));
-            let tables = InheritedTables::default();
-            return Ok(Settings {
-                options,
-                files,
-                admin_token: None,
-                listeners: None,
-                tables,
-                is_partial: true,
-            });
-        };
-        serde_json::from_str(json).map_err(BundleError::Json)
+    /// If the text is malformed, or comes from an outdated member.
+    pub fn decode(text: &str) -> Result<Self, BundleError> {
+        let json = text.lines().next().and_then(|line| line.strip_prefix(JSON_PREFIX));
+        serde_json::from_str(json.ok_or(BundleError::OutdatedMember)?).map_err(BundleError::Json)
     }
 
     /// Applies the settings to `config`, and returns the names and contents of the files that it

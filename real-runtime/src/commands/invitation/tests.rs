@@ -3,6 +3,7 @@
 use crate::commands::prepare::{DEFAULT_PORTS, node_config_text};
 use quorate_common::config::{Config, Source};
 use quorate_common::error::Failure;
+use quorate_common::version::OUTDATED_CLUSTER;
 use quorate_server::inheritance::settings::Settings;
 use std::path::Path;
 use toml::Table;
@@ -13,11 +14,10 @@ const OPTIONS: &str = "allow_anonymous = true\nclient_id_prefixes = ['%u:', 'gue
         audit_file = './audit.log'\n[limits]\npacket_bytes_max = 999\n[protection]\nconnects_per_second_max = 7\n\
         [proxy]\nfrom = ['192.0.2.0/24']\n[websocket]\norigins = ['https://lab.example']\n";
 
-/// The configuration text of a new member, with `legacy` inserted at the position where older
-/// versions paste the access rules that they receive.
-fn text(legacy: &str) -> String {
+/// The configuration text of a new member, with further `options`.
+fn text(options: &str) -> String {
     let host = "192.0.2.4".parse().expect("an address");
-    node_config_text(&host, DEFAULT_PORTS, 4, "lab", legacy)
+    node_config_text(&host, DEFAULT_PORTS, 4, "lab", options)
         + "joins = true\nmembers = [{ node = 1, address = '192.0.2.1:7001' }]\n"
 }
 
@@ -31,7 +31,7 @@ fn encode(config: &Config) -> String {
 }
 
 fn inherit(sent: &str) -> (Config, Vec<(String, String)>) {
-    let settings = Settings::decode(sent, CA_PEM).expect("valid settings");
+    let settings = Settings::decode(sent).expect("valid settings");
     let mut table: Table = text("").parse().expect("TOML");
     let files = settings
         .apply(&mut table)
@@ -48,13 +48,13 @@ fn message_options_are_inherited() {
     config.validation.refuse_control_characters = true;
     let sent = Settings::encode(&config, None, |_| Ok(CA_PEM.to_owned())).expect("encoded");
     let mut table: Table = text("").parse().expect("TOML");
-    Settings::decode(&sent, CA_PEM).expect("valid settings").apply(&mut table);
+    Settings::decode(&sent).expect("valid settings").apply(&mut table);
     assert_eq!(table["messages"]["arrival_property"].as_bool(), Some(true));
     assert_eq!(table["validation"]["refuse_control_characters"].as_bool(), Some(true));
 }
 
 #[test]
-fn shared_options_reach_old_and_new_versions_and_local_ones_do_not() {
+fn shared_options_are_inherited_and_local_ones_are_not() {
     let expected = parse(&text(&[OPTIONS, RULES].concat())).expect("a configuration");
     let mut inviter = expected.clone();
     inviter.data = "/var/lib/quorate".into();
@@ -62,13 +62,12 @@ fn shared_options_reach_old_and_new_versions_and_local_ones_do_not() {
     inviter.protection.memory_max_mib = 99;
     inviter.websocket.listen = vec!["192.0.2.1:8083".parse().expect("an address")];
     let sent = encode(&inviter);
-    assert_eq!(inherit(&sent), (expected.clone(), Vec::new()));
-    assert_eq!(parse(&text(&sent)), Ok(expected));
+    assert_eq!(inherit(&sent), (expected, Vec::new()));
     assert!(!sent.contains("receive_max"), "defaults are left out: {sent}");
 }
 
 #[test]
-fn client_ca_is_inherited_and_older_versions_reject_a_custom_one() {
+fn client_ca_is_inherited() {
     for client_ca in [None, Some("./devices.crt")] {
         let mut inviter = parse(&text("")).expect("a configuration");
         let tls = inviter.tls.as_mut().expect("[tls] is set");
@@ -79,29 +78,21 @@ fn client_ca_is_inherited_and_older_versions_reject_a_custom_one() {
         assert_eq!((tls.client_ca, tls.connections_max), (client_ca.map(|_| "./tls-client-ca".into()), 5));
         let expected = client_ca.map(|path| ("tls-client-ca".to_owned(), format!("content of {path}")));
         assert_eq!(files, Vec::from_iter(expected));
-        assert!(
-            parse(&text(&sent))
-                .expect_err("an older version would trust ca.crt")
-                .to_string()
-                .contains("upgrade_quorate_to_join")
-        );
     }
 }
 
 #[test]
-fn crls_are_inherited_and_older_versions_reject_them() {
+fn crls_are_inherited() {
     let ca_pem = format!("{CA_PEM}\n-----BEGIN X509 CRL-----");
     let inviter = parse(&text("")).expect("a configuration");
     let sent = Settings::encode(&inviter, None, |_| Ok(ca_pem.clone())).expect("all files are readable");
-    let settings = Settings::decode(&sent, CA_PEM).expect("valid settings");
+    let settings = Settings::decode(&sent).expect("valid settings");
     assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*ca_pem)]);
-    assert!(parse(&text(&sent)).is_err());
 }
 
 #[test]
-fn older_inviter_sends_only_its_rules() {
+fn an_inviter_that_sends_only_rules_is_outdated() {
     for sent in ["", RULES] {
-        assert!(Settings::decode(sent, CA_PEM).expect("TOML").is_partial);
-        assert_eq!(Ok(inherit(sent).0), parse(&text(sent)));
+        assert_eq!(Settings::decode(sent).expect_err("no settings").to_string(), OUTDATED_CLUSTER);
     }
 }

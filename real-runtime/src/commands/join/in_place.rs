@@ -70,6 +70,7 @@ fn replace_on(runtime: &Runtime, old: NodeId, path: &Path) -> Result<(), Failure
     client.accept_successors();
     let tasks = LocalSet::new();
     let directory = tasks.block_on(runtime, client.directory())?;
+    tasks.block_on(runtime, client.check_joinable())?;
     let mut addresses = member_addresses(&directory, &client.configured(&directory));
     let pending = path.with_added_extension("asked");
     let pending_id = pending_node_id(&pending);

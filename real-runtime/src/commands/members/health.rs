@@ -39,10 +39,10 @@ pub(super) struct HealthReport {
 }
 
 /// One member's response to a health query: the peers to which it has no connection (`lost`), and
-/// its view of the cluster's health. Older versions provide only `lost`, or neither.
+/// its view of the cluster's health. Without that view, the health is derived from `lost`.
 #[derive(Clone, Debug, Default)]
 struct Response {
-    lost: Option<Lost>,
+    lost: Lost,
     health: Option<Health>,
     alerts: Vec<Alert>,
     report: Option<Report>,
@@ -65,9 +65,7 @@ impl HealthReport {
 
     fn merge(directory: &Directory, responses: &BTreeMap<NodeId, Response>) -> Self {
         let observe = |(node, response): (&NodeId, &Response)| {
-            let is_linked = |peer| {
-                response.lost.as_ref().map_or(responses.contains_key(&peer), |lost| !lost.contains_key(&peer))
-            };
+            let is_linked = |peer| !response.lost.contains_key(&peer);
             response.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
         };
         let mut observations: Vec<Health> = responses.iter().map(observe).collect();
@@ -78,7 +76,7 @@ impl HealthReport {
             observations.push(Health::from_links(NodeId::default(), directory, |_| false));
         }
         let mut unreachable_s: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for (node, seconds) in responses.values().filter_map(|response| response.lost.as_ref()).flatten() {
+        for (node, seconds) in responses.values().flat_map(|response| &response.lost) {
             // Several members may report how long `node` has been unreachable. Use the shortest
             // time, from the member that was connected to it most recently.
             if let Some(seconds) = *seconds {
@@ -195,12 +193,12 @@ async fn query_all<N: Net + Clone + 'static>(
     queries.join_all().await.into_iter().flatten().collect_btree()
 }
 
-/// Queries one member. Older versions reject some requests, so their errors only mean that a part is missing.
+/// Queries one member.
 async fn query<N: Net + Clone + 'static>(member: &mut OperatorClient<N>) -> Option<Response> {
-    let ask = async { Some((member.links().await.ok()?, member.inspect("/health").await.ok().flatten())) };
+    let ask = async { Some((member.links().await.ok()?, member.inspect("/health").await.ok())) };
     let (lost, health) = timeout(RESPONSE_TIMEOUT, ask).await.ok()??;
     // The status takes longer to collect, and its delay must not make the member look unreachable.
-    let status = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok().and_then(Result::ok).flatten();
+    let status = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok().and_then(Result::ok);
     let status: Option<NodeStatus> = status.and_then(|json| serde_json::from_slice(json.as_bytes()).ok());
     Some(Response {
         lost,
@@ -222,11 +220,10 @@ mod tests {
         HealthReport::merge(&Directory::bootstrap(16, 3, members), &responses.collect())
     }
 
-    /// The response of an older member, which reports only the `nodes` to which it has no
-    /// connection.
+    /// The response of a member that has no connection to `nodes`.
     fn lost(nodes: &[u32]) -> Option<Response> {
         Some(Response {
-            lost: Some(nodes.iter().map(|node| (NodeId(*node), Some(8))).collect()),
+            lost: nodes.iter().map(|node| (NodeId(*node), Some(8))).collect(),
             ..Response::default()
         })
     }
@@ -235,11 +232,6 @@ mod tests {
     fn down_or_partitioned_members_are_reported_with_their_effect() {
         let faults_of = |responses| report(responses).faults();
         assert_eq!(faults_of([lost(&[]), lost(&[]), lost(&[])]), [""; 0]);
-        assert_eq!(
-            faults_of([(); 3].map(|()| Some(Response::default()))),
-            [""; 0],
-            "members of the oldest release report nothing"
-        );
         let expected =
             ["node 2 cannot be reached, for 8 s by now", "every shard has a quorum: clients are served"];
         assert_eq!(faults_of([lost(&[2]), None, lost(&[2])]), expected, "node 2 is down");

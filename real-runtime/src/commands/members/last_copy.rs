@@ -69,7 +69,7 @@ async fn query_all<N: Net + Clone + 'static>(
         let configured = client.configured(directory).remove(&node);
         let mut member =
             client.for_one(node, configured.or_else(|| directory.members()[&node].address.parse().ok())?);
-        let json = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok()?.ok()??;
+        let json = timeout(RESPONSE_TIMEOUT, member.inspect("/node")).await.ok()?.ok()?;
         Some((node, serde_json::from_slice::<NodeStatus>(json.as_bytes()).ok()?.report?.archive.clone()))
     };
     let others = directory

@@ -32,7 +32,7 @@ struct ListedMember {
     domain: String,
     replicas: usize,
     is_leaving: bool,
-    /// `None` if the member does not respond, and the commit also for older versions.
+    /// `None` if the member does not respond, and the commit also for a build without Git.
     version: Option<String>,
     commit: Option<String>,
 }

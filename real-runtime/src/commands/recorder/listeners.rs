@@ -23,7 +23,7 @@ pub(super) fn urls(
         urls.get(if urls.len() > 1 { choose(&urls) } else { 0 }).cloned()
     };
     let reported: Vec<_> = nodes.iter().map(reported).collect();
-    // A node that is down, or has an older version, probably listens like the others.
+    // A node that is down probably listens like the others.
     let usual = reported.iter().flatten().next().map(|url| (url.address.port(), url.uses_tls));
     let usual = usual.or(has_ca.then_some((PREPARED_PORT, true)));
     let assumed = |node| usual.map(|(port, uses_tls)| BrokerUrl { address: host(node).at(port), uses_tls });

@@ -51,7 +51,7 @@ impl Setup<'_> {
             Subscriber { user: login.user.as_deref().or(Some(&name)), client_id, filters }
                 .check_denials(api)?;
         }
-        // Advice is no reason to fail, for example on an older node.
+        // Advice is no reason to fail.
         if let Err(failure) = self.advise(api) {
             warn(&format!("cannot compare the filters with the broker's topics and sessions: {failure}"));
         }

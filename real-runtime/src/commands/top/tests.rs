@@ -100,11 +100,10 @@ fn text_of(cluster: &str, sessions: &str) -> String {
 
 #[test]
 fn architectures_without_quorums_report_no_quorum_loss() {
-    for fields in [r#""health": {"has_quorums": false}"#, r#""architecture": "flooding""#] {
-        let nodes = r#""nodes": [{"node": 1, "state": "up"}, {"node": 2, "state": "down"}]"#;
-        let text = text_of(&format!(r#"{{{fields}, {nodes}, "shards": [{{"has_quorum": false}}]}}"#), "{}");
-        assert!(text.starts_with("1 of 2 nodes up\n") && !text.to_lowercase().contains("quorum"), "{text}");
-    }
+    let nodes = r#""nodes": [{"node": 1, "state": "up"}, {"node": 2, "state": "down"}]"#;
+    let fields = r#""health": {"has_quorums": false}, "shards": [{"has_quorum": false}]"#;
+    let text = text_of(&format!("{{{fields}, {nodes}}}"), "{}");
+    assert!(text.starts_with("1 of 2 nodes up\n") && !text.to_lowercase().contains("quorum"), "{text}");
 }
 
 #[test]

@@ -17,18 +17,15 @@ fn configure(dir: &Workdir, tables: &[&str]) -> Cluster {
 }
 
 #[test]
-fn definitions_reach_all_members_once_the_cluster_has_raised_its_level() {
+fn definitions_reach_all_members_also_one_that_starts_later() {
     let (dir, webhook) = (Workdir::new(), Webhook::start());
     let central = Central::start(&dir, "");
     let bridge = format!("bridges set central --address {} --out lab/# --config 1.toml", central.address);
     let destination = format!("alerts destinations set chat --webhook {} --config 1.toml", webhook.url);
     let mut cluster = configure(&dir, &[""; 3]);
     cluster.start_nodes(&[1, 2]);
-    for set in [&bridge, &destination] {
-        dir.run(set).assert_error(1, "upgrade and start all members");
-    }
+    dir.succeed(&bridge);
     cluster.start_all();
-    eventually(|| dir.run(&bridge).status.success());
     central.expect_forwarding(&dir, "3.toml", "first");
     assert!(dir.succeed(&destination).contains("travel unencrypted"));
 

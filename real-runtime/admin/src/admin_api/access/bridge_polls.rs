@@ -3,7 +3,7 @@
 use crate::admin_api::state::Server;
 use broker_core::internal::bridge::MemberReport;
 use quorate_node::node::Node;
-use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
+use quorate_node::node::member_calls::MemberCall;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
 use std::time::Duration;
@@ -52,12 +52,9 @@ pub(super) async fn run(server: Rc<Server>) {
         }
         let responses = server.cluster.call_all_within(&request, POLL_INTERVAL).await;
         for (index, name) in request.0.iter().enumerate() {
-            let reports = responses.iter().filter_map(|(node, response)| match response {
-                Ok(reports) => Some((*node, reports.get(index)?.clone())),
-                // A member of an older version does not know this call, so count its error as an empty
-                // report. Otherwise this node would wait for that member forever, and never run the bridge.
-                Err(error) => error.contains(UNKNOWN_CALL).then(|| (*node, MemberReport::default())),
-            });
+            let reports = responses
+                .iter()
+                .filter_map(|(node, response)| Some((*node, response.as_ref().ok()?.get(index)?.clone())));
             server.cluster.node().borrow_mut().on_bridge_poll(name, reports.collect());
         }
     }

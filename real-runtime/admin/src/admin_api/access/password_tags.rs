@@ -14,7 +14,7 @@ use broker_core::ids::NodeId;
 use futures_util::future::join_all;
 use quorate_common::secret::Secret;
 use quorate_node::auth::{PasswordCache, TagCursor, TagPage};
-use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
+use quorate_node::node::member_calls::MemberCall;
 use serde::{Deserialize, Serialize};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,15 +22,12 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 /// The first interval between pulls. It doubles up to [`PULL_INTERVAL`], so a restarted member fills its
 /// password cache soon after its links are up.
 const FIRST_PULL_INTERVAL: Duration = Duration::from_millis(25);
 const PULL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between attempts to pull the password cache of a member whose version does not support that. It
-/// is long because each attempt costs a new connection.
-const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks for the next page of a member's password cache: a [`TagPage`], encoded with postcard. The response is
@@ -63,7 +60,6 @@ struct Progress {
     /// The local password cache into which the entries before `cursor` were imported. Detects its
     /// replacement.
     cache: Weak<PasswordCache>,
-    paused_until: Option<Instant>,
 }
 
 impl PasswordTagSync {
@@ -112,9 +108,6 @@ impl PasswordTagSync {
         let cluster = &self.server.cluster;
         let cache = cluster.node().borrow().password_cache()?;
         let progress = self.members.borrow().get(&member).cloned().unwrap_or_default();
-        if progress.paused_until.is_some_and(|until| Instant::now() < until) {
-            return None;
-        }
         // A change of users replaces the local cache. Entries that were skipped because of a different
         // password hash may be valid now, so fetch them again.
         let current = Arc::downgrade(&cache);
@@ -124,15 +117,9 @@ impl PasswordTagSync {
         };
         let key = KeyPair::generate()?;
         let response = cluster.read_one(member, &GetPasswordTags { after, recipient: key.public }).await;
-        if response.as_ref().is_err_and(|error| error == UNKNOWN_CALL) {
-            self.members.borrow_mut().entry(member).or_default().paused_until =
-                Some(Instant::now() + UNSUPPORTED_INTERVAL);
-        }
         let page: TagPage = postcard::from_bytes(&response.ok()??.open(key, &self.secret)?).ok()?;
         let skipped = skipped.or((!cache.import(&page)).then_some(after));
-        self.members
-            .borrow_mut()
-            .insert(member, Progress { cursor: page.next, skipped, cache: current, paused_until: None });
+        self.members.borrow_mut().insert(member, Progress { cursor: page.next, skipped, cache: current });
         Some(page)
     }
 }

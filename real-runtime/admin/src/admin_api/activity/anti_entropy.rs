@@ -7,7 +7,7 @@ use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::Cursor;
 use futures_util::future::join_all;
-use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
+use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::production::ProductionNet;
 use serde::{Deserialize, Serialize};
@@ -36,9 +36,8 @@ pub(in crate::admin_api) enum Flush {
 struct PullActivity {
     cursor: Cursor,
     flush: Flush,
-    /// The caller's cluster time. Earlier releases send none.
-    #[serde(default)]
-    time_ms: Option<u64>,
+    /// The caller's cluster time.
+    time_ms: u64,
 }
 
 impl MemberCall for PullActivity {
@@ -61,7 +60,7 @@ impl AntiEntropy {
         clock_sync::serve(node);
         register(node, async move |PullActivity { mut cursor, flush, time_ms }, node| {
             let now = node.borrow().now();
-            if time_ms.is_some_and(|time_ms| !records(&node).clock.agrees_with(now, time_ms)) {
+            if !records(&node).clock.agrees_with(now, time_ms) {
                 return Err(TIMES_DIFFER.to_owned());
             }
             let now_ms = cluster_time_ms(&node);
@@ -87,8 +86,7 @@ impl AntiEntropy {
             }
             records(node).devices.flush(started_ms, false);
             let results = self.pull_all(cluster, &responsive, &Flush::Nothing).await;
-            let has_failed = responsive.len() < peers.len()
-                || results.iter().any(|result| result.as_ref().is_err_and(|why| !why.contains(UNKNOWN_CALL)));
+            let has_failed = responsive.len() < peers.len() || results.iter().any(Result::is_err);
             failed_rounds = if has_failed { failed_rounds.saturating_add(1) } else { 0 };
             if !(1..FAILED_ROUNDS_MAX).contains(&failed_rounds) {
                 let (rules, responses) =
@@ -143,7 +141,7 @@ impl AntiEntropy {
         loop {
             has_begun |= !cursor.has_more();
             let flush = if cursor.has_more() { Flush::Nothing } else { flush.clone() };
-            let time_ms = Some(cluster_time_ms(cluster.node()));
+            let time_ms = cluster_time_ms(cluster.node());
             let steps = records(cluster.node()).clock.steps();
             let (next, page, ballot) =
                 cluster.read_one(peer, &PullActivity { cursor, flush, time_ms }).await?;

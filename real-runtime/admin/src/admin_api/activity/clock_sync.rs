@@ -5,7 +5,7 @@ use crate::admin_api::cluster::Cluster;
 use crate::admin_api::member_handlers::register;
 use broker_core::ids::NodeId;
 use broker_core::internal::activity::ClockSample;
-use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
+use quorate_node::node::member_calls::MemberCall;
 use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::production::{ProductionNet, ProductionNode};
 use quorate_node::util::clock;
@@ -27,17 +27,13 @@ pub(super) fn serve(node: &ProductionNode) {
     });
 }
 
-/// Reads the clocks that `peer` knows. Returns `peer` if it has responded, even if it lacks the call.
+/// Reads the clocks that `peer` knows. Returns `peer` if it has responded.
 pub(super) async fn read(cluster: &Cluster<ProductionNet>, peer: NodeId) -> Option<NodeId> {
     let asked_at = cluster.node().borrow().now();
-    match cluster.read_one(peer, &ReadClocks).await {
-        Ok(samples) => {
-            let now = cluster.node().borrow().now();
-            records(cluster.node()).clock.merge(&samples, asked_at, now);
-            Some(peer)
-        }
-        Err(why) => why.contains(UNKNOWN_CALL).then_some(peer),
-    }
+    let samples = cluster.read_one(peer, &ReadClocks).await.ok()?;
+    let now = cluster.node().borrow().now();
+    records(cluster.node()).clock.merge(&samples, asked_at, now);
+    Some(peer)
 }
 
 /// Sets cluster time from the known clocks. Returns whether it was stepped.

@@ -16,8 +16,7 @@ pub(super) struct Ballot {
     own: Option<Candidate>,
     /// The best candidate that the member reaches directly. Both ends of a broken link thus agree.
     best: Option<Candidate>,
-    /// The number of members that have responded to it. Earlier releases send none.
-    #[serde(default)]
+    /// The number of members that have responded to it.
     pub(super) peers: usize,
 }
 

@@ -68,9 +68,9 @@ impl Server {
             );
         }
         let node = self.cluster.node().borrow();
-        node.directory().is_some_and(|directory| directory.level() < FeatureLevel::ARCHIVE).then_some(
-            "the archive needs feature level 6, which the cluster has not reached; upgrade and start all members",
-        )
+        node.directory()
+            .is_some_and(|directory| directory.level() < FeatureLevel::OLDEST_SERVED)
+            .then_some("the cluster does not serve yet; start a majority of the members")
     }
 
     /// The policy, if this node is one of its holders.

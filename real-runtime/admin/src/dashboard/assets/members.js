@@ -13,7 +13,7 @@ export const otherDashboards = (response, here) =>
 /** The URL of a node's dashboard, preferably with HTTPS. Undefined if no listener is within reach. */
 export function dashboardUrl({ address, dashboards }, here) {
   const host = String(address).replace(/:\d+$/, "");
-  // Older versions report no listeners, and probably use the same port as this node.
+  // A node that has not reported yet probably uses the same port as this node.
   const listeners = dashboards ?? [`${here.protocol}//0.0.0.0:${here.port}/`];
   const urls = listeners.filter(url => /^https?:/.test(url) && URL.canParse(url)).map(url => new URL(url));
   for (const url of urls) if (WILDCARD.test(url.hostname)) url.hostname = host;
@@ -22,7 +22,7 @@ export function dashboardUrl({ address, dashboards }, here) {
   return (usable.find(url => url.protocol === "https:") ?? usable[0])?.href;
 }
 
-/** A node's version with its commit. Older versions report no commit. */
+/** A node's version with its commit. A build without Git has none. */
 export function versionOf({ report }) {
   return report?.commit ? `${report.version} (${report.commit})` : report?.version;
 }

@@ -36,7 +36,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 /// Nonce suffix by which a member advertises that it can send frames on a connection that it
-/// accepted. Older versions treat the suffix as random bytes.
+/// accepted. A link with an outdated member needs no marker, so that the core can refuse that member with a
+/// message.
 pub(super) const DUPLEX_MARKER: [u8; 8] = *b"talkback";
 
 /// The longer nonce suffix by which a member advertises that it also sends keep-alives wherever it sends
@@ -55,7 +56,7 @@ pub const OPERATOR: NodeId = NodeId(0);
 pub const INVITED: NodeId = NodeId(u32::MAX);
 
 /// A wildcard node ID to dial: an admin client or invited node uses it to accept whichever member
-/// answers. Members that run the oldest release refuse it.
+/// answers.
 pub const ANY_NODE: NodeId = NodeId(0);
 
 /// This node's identity in the handshake.

@@ -220,7 +220,7 @@ impl<'r> DeviceView<'r> {
             && history.connections.windows(3).all(|three| {
                 three[0].host_hash == three[2].host_hash && three[0].host_hash != three[1].host_hash
             });
-        // A member of feature level 4 records only the times of takeovers.
+        // A record from feature level 4 has only the times of takeovers.
         let is_duplicate =
             hosts_alternate || takeovers().filter(was_alive).count() >= 3 || history.connections.is_empty();
         is_duplicate.then(|| {
@@ -362,7 +362,7 @@ fn sleeps(record: &DeviceRecord) -> bool {
     }
 }
 
-/// The user and address of the last refused login, unless a member of feature level 4 has refused it.
+/// The user and address of the last refused login, which a record from feature level 4 lacks.
 fn refused_attempt(record: &DeviceRecord) -> Option<&Login> {
     let refusal = record.last_refused_login.as_ref().filter(|one| is_client_error(one.code))?;
     record.history().refused.as_deref().filter(|attempt| attempt.time_ms >= refusal.time_ms)

@@ -7,7 +7,6 @@ use crate::commands::admin::render::{fields, print_result};
 use crate::commands::args::one_of;
 use broker_core::internal::activity::host_of;
 use clap::{Args, Subcommand};
-use hyper::{Method, StatusCode};
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::devices::{Device, Forgotten, Occurrence, PresenceTopics};
 use quorate_common::error::Failure;
@@ -75,7 +74,7 @@ enum Action {
 struct ProblemReport {
     #[serde(flatten)]
     list: List<Device>,
-    unused_users: Option<List<String>>,
+    unused_users: List<String>,
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -105,12 +104,9 @@ fn problems(
 ) -> Result<(), Failure> {
     let mut api = admin.connect()?;
     let path = |route| with_query(route, &[("search", search)]);
-    // A node of an earlier release has neither groups nor unused users. The empty page is refused at no cost.
-    let is_older = api.send(Method::GET, "/devices/problems?limit=0", None)?.status == StatusCode::NOT_FOUND;
-    let route = if is_older { "/devices?state=problem" } else { "/devices/problems" };
     let report = ProblemReport {
-        list: api.list(&path(route), limit.get())?,
-        unused_users: (!is_older).then(|| api.list(&path("/users/unused"), limit.get())).transpose()?,
+        list: api.list(&path("/devices/problems"), limit.get())?,
+        unused_users: api.list(&path("/users/unused"), limit.get())?,
     };
     print_result(admin.format, &report, |ProblemReport { list, .. }| {
         let header = ["client", "last seen", "problem", "last incident", "user", "address", "cause"];
@@ -127,7 +123,7 @@ fn problems(
     if report.list.items.is_empty() && report.list.is_complete {
         write_stderr(if search.is_some() { "no problem matches\n" } else { "no problems found\n" });
     }
-    if let Some(unused) = report.unused_users.as_ref().and_then(describe_unused) {
+    if let Some(unused) = describe_unused(&report.unused_users) {
         write_stderr(&format!("{}\n", notes(&[unused])));
     }
     Ok(())

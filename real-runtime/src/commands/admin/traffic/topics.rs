@@ -138,12 +138,7 @@ fn watch(admin: &AdminOptions, rule: &NewSilenceRule) -> Result<(), Failure> {
     if !rule.except.is_empty() {
         summary = format!("{summary}, except {}", rule.except.join(", "));
     }
-    let changed = admin.connect()?.put("/silence/rules", rule).map_err(|failure| {
-        match failure.to_string().contains("unknown field `except`") {
-            true => Failure::run("this node is too old for --except; upgrade and start all members"),
-            false => failure,
-        }
-    })?;
+    let changed = admin.connect()?.put("/silence/rules", rule)?;
     print_change(admin.format, &changed, &summary)
 }
 

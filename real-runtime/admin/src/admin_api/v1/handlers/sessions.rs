@@ -101,8 +101,8 @@ async fn read_page(call: &Call, query: SessionsQuery) -> Result<List<SessionSumm
     Ok(List { items, total: page.total, next_cursor: page.next_cursor, is_complete })
 }
 
-/// Adds the subscriptions of clean sessions, which only their clients' nodes know. A node that is down or
-/// runs an older version adds none, and leaves the list complete, because no session or message is missing.
+/// Adds the subscriptions of clean sessions, which only their clients' nodes know. A node that is down
+/// adds none, and leaves the list complete, because no session or message is missing.
 async fn add_local_subscriptions(call: &Call, items: &mut [SessionSummary]) {
     let clean = items.iter().filter(|session| session.clean);
     let request = CountLocalSubscriptions(clean.map(|session| session.client.clone()).collect());

@@ -1,15 +1,17 @@
 //! The simulated system: the nodes, the driver of their endpoints, and the final checks.
 
 use super::checker::{Checker, Invariant, Link, links};
-use super::endpoint::{Endpoint, Program};
 use super::faults::{Fault, FaultPlan, FaultSet, Injection};
 use super::sockets::{Socket, SocketId, Sockets};
 use crate::peer::frames::KEEP_ALIVE;
+use crate::peer::handshake::{DUPLEX_KEEP_ALIVE_MARKER, Identity, Nonce};
 use crate::peer::links::established::EARLY_BYTES_MAX;
-use crate::peer::links::{Action, CloseReason, ConnectionId, Interest};
+use crate::peer::links::member::Outbound;
+use crate::peer::links::{Action, CloseReason, ConnectionId, Interest, Links};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant as NodeTime;
 use bytes::Bytes;
+use quorate_common::secret::Secret;
 use sans_io_sim::fault::{ClientFault, FaultId};
 use sans_io_sim::parts::Segment;
 use sans_io_sim::world::{
@@ -31,8 +33,7 @@ const SYN_ACK: Bytes = Bytes::from_static(&[0]);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Scenario {
-    /// The implementation that each node runs.
-    pub(super) programs: &'static [Program],
+    pub(super) nodes: usize,
     pub(super) faults: FaultSet,
     /// How long each address lookup takes.
     pub(super) lookup: Duration,
@@ -42,9 +43,9 @@ pub(super) struct Scenario {
 
 impl Scenario {
     pub(super) fn plan(&self, seed: u64) -> FaultPlan {
-        let mut plan = FaultPlan::draw(seed, self.programs.len(), self.faults);
+        let mut plan = FaultPlan::draw(seed, self.nodes, self.faults);
         (plan.config.network, plan.config.clients) =
-            (Network::None, DIALS_PER_LINK_MAX * links(self.programs.len()).len());
+            (Network::None, DIALS_PER_LINK_MAX * links(self.nodes).len());
         plan.config.end_at = plan.end + self.recovery_max + QUIET;
         // The simulator resets half-open connections at `heal_at`. Move that time past the end of the run,
         // because the nodes must detect such connections themselves.
@@ -63,7 +64,7 @@ pub(super) enum Event {
 }
 
 struct Process {
-    endpoint: Box<dyn Endpoint>,
+    endpoint: Links,
     /// The socket of each connection. `None` during the address lookup.
     sockets: BTreeMap<ConnectionId, Option<SocketId>>,
     timer_at: Option<Instant>,
@@ -90,8 +91,8 @@ pub(super) fn run(
         scenario,
         plan,
         rng: Rng::from_seed(plan.config.seed).fork("cluster"),
-        sockets: Sockets::new(plan, scenario.programs.iter().any(|program| *program != Program::Current)),
-        processes: scenario.programs.iter().map(|_| None).collect(),
+        sockets: Sockets::new(plan),
+        processes: (0..scenario.nodes).map(|_| None).collect(),
         checker: Checker::default(),
         records_actions: history.is_some(),
     };
@@ -118,6 +119,14 @@ fn node_of(id: NodeId) -> Node {
     Node(id.0 as usize - 1)
 }
 
+/// A member's nonce that is unique for `number`.
+fn nonce(number: u64) -> Nonce {
+    let mut nonce = Nonce::default();
+    nonce[..8].copy_from_slice(&number.to_le_bytes());
+    nonce[16..].copy_from_slice(&DUPLEX_KEEP_ALIVE_MARKER);
+    nonce
+}
+
 fn node_time(world: &World<Cluster>) -> NodeTime {
     NodeTime::from_nanos(world.now().as_nanos())
 }
@@ -136,10 +145,15 @@ impl System for Cluster<'_> {
     }
 
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
-        let peers: Vec<_> =
-            (0..self.processes.len()).map(Node).filter(|it| *it != node).map(node_id).collect();
-        let (program, boot_epoch) = (self.scenario.programs[node.0], world.host(node).epoch().0);
-        let endpoint = program.start(node_id(node), boot_epoch, &peers, self.rng.next_u64());
+        let identity = Identity {
+            cluster: "lab".to_owned(),
+            node: node_id(node),
+            life: world.host(node).epoch().0,
+            secret: Secret::from_bytes("secret"),
+        };
+        let mut endpoint = Links::new(identity, self.rng.next_u64());
+        let peers = (0..self.processes.len()).map(Node).filter(|it| *it != node);
+        peers.for_each(|peer| endpoint.add_member(node_id(peer)));
         self.processes[node.0] = Some(Process { endpoint, sockets: BTreeMap::new(), timer_at: None });
         self.run_actions(world, node);
         Ok(())
@@ -156,7 +170,10 @@ impl System for Cluster<'_> {
             Event::Timer(node) => {
                 let process = self.process(node);
                 if process.timer_at.take_if(|planned| *planned == world.now()).is_some() {
-                    process.endpoint.on_timers(now);
+                    for id in Vec::from_iter(process.endpoint.connections.keys().copied()) {
+                        process.endpoint.on_connection_timer(now, id);
+                    }
+                    process.endpoint.on_timer(now);
                     self.run_actions(world, node);
                 }
             }
@@ -188,8 +205,8 @@ impl System for Cluster<'_> {
                 self.sockets.close(world, socket);
             }
             ServerEvent::Accepted(_) => {
-                let nonce = self.scenario.programs[node.0].nonce(self.rng.next_u64());
-                let id = self.process(node).endpoint.on_accepted(node_time(world), nonce);
+                let nonce = nonce(self.rng.next_u64());
+                let id = self.process(node).endpoint.on_accepted(node_time(world), 0, nonce);
                 self.sockets.write(world, socket, SYN_ACK);
                 self.adopt(world, socket, id);
             }
@@ -213,7 +230,7 @@ impl System for Cluster<'_> {
             return;
         };
         let (now, node, peer) = (node_time(world), link.0, node_id(link.1));
-        let links = self.processes[node.0].as_mut().and_then(|process| process.endpoint.as_links());
+        let links = self.processes[node.0].as_mut().map(|process| &mut process.endpoint);
         match (fault, links, self.sockets.pick_recent()) {
             (Fault::Removal, Some(links), _) if phase == FaultPhase::Ended => {
                 links.add_member(peer);
@@ -287,7 +304,7 @@ impl Cluster<'_> {
             }
             match state.unread.take_part(world.now(), bytes_max, Bytes::split_to) {
                 Some(Segment::Data(_)) if std::mem::take(&mut state.is_connecting) => {
-                    endpoint.on_connected(id, self.scenario.programs[node.0].nonce(self.rng.next_u64()));
+                    endpoint.on_connected(id, nonce(self.rng.next_u64()));
                 }
                 Some(Segment::Data(bytes)) => endpoint.on_bytes(node_time(world), id, bytes),
                 Some(_) => endpoint.on_closed(node_time(world), id, CloseReason::Closed),
@@ -308,7 +325,9 @@ impl Cluster<'_> {
     fn run_actions(&mut self, world: &mut World<Self>, node: Node) {
         self.poll_actions(world, node);
         let Some(process) = &mut self.processes[node.0] else { return };
-        let Some(deadline) = process.endpoint.next_deadline() else { return };
+        let links = &process.endpoint;
+        let deadlines = links.connections.keys().filter_map(|id| links.connection_deadline(*id));
+        let Some(deadline) = deadlines.chain(links.deadline()).min() else { return };
         let at = Instant::from_nanos(deadline.as_nanos()).max(world.now());
         if process.timer_at.is_none_or(|planned| at < planned) {
             process.timer_at = Some(at);
@@ -333,8 +352,12 @@ impl Cluster<'_> {
                 socket.into_iter().for_each(|socket| self.sockets.close(world, socket));
             }
             Action::Up { peer } => {
-                let ids = self.process(node).endpoint.connections(peer).expect("a link has two connections");
-                let sockets = ids.map(|id| self.socket(node, id));
+                let member = &self.process(node).endpoint.members[&peer];
+                let (Outbound::Established(outbound), Some(inbound)) = (member.outbound, member.inbound)
+                else {
+                    panic!("a link has two connections");
+                };
+                let sockets = [outbound, inbound].map(|id| self.socket(node, id));
                 let boot_epochs = sockets.map(|socket| self.sockets.get(socket.remote()).boot_epoch);
                 self.checker.on_up(now, (node, node_of(peer)), sockets, boot_epochs);
                 (0..self.rng.below(4)).for_each(|_| self.send_frame(world, (node, node_of(peer))));
@@ -354,12 +377,7 @@ impl Cluster<'_> {
         self.process(node).sockets.insert(id, None);
         let resolved_at = world.now() + self.scenario.lookup + self.sockets.delay(world.now(), 2_000);
         world.context.schedule_for(world.process(node), resolved_at, Event::Resolved(link, id));
-        // Skip the dial rate check for an older release whose peer runs the current version: it
-        // redials whenever the peer dials, so the peer determines its rate.
-        let programs = self.scenario.programs;
-        if programs[node.0] == Program::Current || programs[peer.0] != Program::Current {
-            self.checker.on_dial(world.now(), link, world.host(peer).epoch().0.saturating_sub(1));
-        }
+        self.checker.on_dial(world.now(), link, world.host(peer).epoch().0.saturating_sub(1));
     }
 
     fn send_frame(&mut self, world: &mut World<Self>, link: Link) {

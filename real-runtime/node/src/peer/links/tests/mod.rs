@@ -1,18 +1,15 @@
 //! Deterministic simulation of the link state machine. Real handshakes run over simulated TCP with
-//! fault injection, between the current implementation and models of released versions.
+//! fault injection.
 //!
 //! `QUORATE_LINK_SEEDS` sets the number of seeds per test. A failure prints its seed, the faults
 //! that remain after shrinking, and the end of the shrunk run's history.
 
 mod checker;
 mod cluster;
-mod endpoint;
 mod faults;
-mod released;
 mod sockets;
 
 use cluster::{Scenario, run};
-use endpoint::Program;
 use faults::{FaultPlan, FaultSet};
 use sans_io_sim::search::{Budget, Reducer, Tried};
 use std::env;
@@ -30,8 +27,8 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
     0..env::var("QUORATE_LINK_SEEDS").map_or(default, |text| text.parse().expect("a number of seeds"))
 }
 
-fn scenario(programs: &'static [Program]) -> Scenario {
-    Scenario { programs, faults: FaultSet::All, lookup: Duration::ZERO, recovery_max: RECOVERY_MAX }
+fn scenario(nodes: usize) -> Scenario {
+    Scenario { nodes, faults: FaultSet::All, lookup: Duration::ZERO, recovery_max: RECOVERY_MAX }
 }
 
 /// Runs one simulation per seed, cycling through `scenarios`.
@@ -68,47 +65,26 @@ fn explain(scenario: &Scenario, plan: FaultPlan) -> String {
 
 #[test]
 fn links_converge_after_any_fault() {
-    let (two, three) = (scenario(&[Program::Current; 2]), scenario(&[Program::Current; 3]));
+    let (two, three) = (scenario(2), scenario(3));
     campaign(2_000, &[two, two, two, three]);
-}
-
-#[test]
-fn links_with_released_programs_converge_after_any_fault() {
-    use Program::{Current, TalkBack, TwoWay};
-    let pairs: [&[Program]; 4] =
-        [&[Current, TalkBack], &[TalkBack, Current], &[Current, TwoWay], &[TwoWay, Current]];
-    campaign(1_000, &pairs.map(scenario));
 }
 
 #[test]
 fn links_are_back_within_five_seconds_of_a_restart() {
     let recovery_max = Duration::from_secs(5);
-    campaign(
-        300,
-        &[Scenario { faults: FaultSet::Restarts, recovery_max, ..scenario(&[Program::Current; 3]) }],
-    );
+    campaign(300, &[Scenario { faults: FaultSet::Restarts, recovery_max, ..scenario(3) }]);
 }
 
 #[test]
 fn members_whose_lookups_take_longer_than_the_pairing_timeout_still_link() {
     let lookup = Duration::from_secs(10);
-    let slow = Scenario { lookup, recovery_max: 3 * lookup, ..scenario(&[Program::Current; 2]) };
+    let slow = Scenario { lookup, recovery_max: 3 * lookup, ..scenario(2) };
     campaign(100, &[Scenario { faults: FaultSet::Restarts, ..slow }]);
-}
-
-/// Checks that the simulation can find a known bug: after some faults, two nodes that model an
-/// older release reconnect to each other forever.
-#[test]
-fn two_released_programs_reconnect_forever_after_some_faults() {
-    let scenario = scenario(&[Program::TalkBack; 2]);
-    let violations: Vec<_> =
-        (0..100).filter_map(|seed| run(&scenario, &scenario.plan(seed), None).err()).collect();
-    assert!(violations.iter().any(|violation| violation.starts_with("DialRate")), "{violations:?}");
 }
 
 #[test]
 fn same_seed_gives_the_same_trace() {
-    let scenario = scenario(&[Program::Current; 3]);
+    let scenario = scenario(3);
     let trace = |mut history| (run(&scenario, &scenario.plan(1), Some(&mut history)), history);
     assert_eq!(trace(Vec::new()), trace(Vec::new()));
 }

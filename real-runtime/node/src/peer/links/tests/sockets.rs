@@ -55,9 +55,6 @@ struct Connection {
 
 pub(super) struct Sockets<'a> {
     plan: &'a FaultPlan,
-    /// Whether a write to a connection that drops all packets fails once fault injection has ended. This
-    /// models TCP's retransmission timeout, which older releases need to recover.
-    times_out: bool,
     rng: Rng,
     /// The connections, indexed by stream.
     connections: Vec<Connection>,
@@ -67,11 +64,11 @@ pub(super) struct Sockets<'a> {
 }
 
 impl<'a> Sockets<'a> {
-    pub(super) fn new(plan: &'a FaultPlan, times_out: bool) -> Self {
+    pub(super) fn new(plan: &'a FaultPlan) -> Self {
         let (rng, (connections, stalls)) =
             (Rng::from_seed(plan.config.seed).fork("packets"), Default::default());
         // The IDs of packet faults start above those of the plan.
-        Sockets { plan, times_out, rng, connections, stalls, last_fault: FaultId(1_000) }
+        Sockets { plan, rng, connections, stalls, last_fault: FaultId(1_000) }
     }
 
     pub(super) fn get(&mut self, id: SocketId) -> &mut Socket {
@@ -98,9 +95,7 @@ impl<'a> Sockets<'a> {
         // A write to a half-open socket provokes a reset only if the packet reaches a host with power.
         let Socket { misses_close, is_remote_closed, is_muted, .. } = sockets[usize::from(id.is_dialler)];
         let stays_half_open = misses_close && (*is_black_hole || world.host(remote_node).is_powered_off());
-        if (is_remote_closed && !stays_half_open)
-            || (*is_black_hole && self.times_out && now >= self.plan.end)
-        {
+        if is_remote_closed && !stays_half_open {
             let round_trip =
                 Duration::from_micros(self.rng.below(2 * self.plan.config.client_latency_us.max));
             return world.context.schedule(now + round_trip + self.delay(now, 5_000), Event::WriteFailed(id));
@@ -159,7 +154,7 @@ impl<'a> Sockets<'a> {
     /// release, which notices this fault only when TCP gives up.
     pub(super) fn mute(&mut self, stream: StreamId) {
         let is_dialler = self.rng.chance(1, 2);
-        self.get(SocketId { stream, is_dialler }).is_muted |= !self.times_out;
+        self.get(SocketId { stream, is_dialler }).is_muted = true;
     }
 
     /// Replays a part of the dialler's handshake on a new connection, which then stays silent.

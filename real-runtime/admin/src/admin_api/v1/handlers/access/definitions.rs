@@ -9,7 +9,6 @@ use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use crate::admin_api::v1::member::bridges::{self, ListBridges};
 use crate::alerts::check_destinations;
-use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::admin::Command;
 use hyper::StatusCode;
@@ -64,7 +63,6 @@ pub(in crate::admin_api::v1) async fn set_bridge(
         .map_err(|error| invalid_definition(error.sentence))?;
     let checked = table.clone();
     check_blocking(move || Credentials::read(&checked).map(drop)).await?;
-    check_level(&call).await?;
     let file = call.node().borrow().file_bridges().to_vec();
     let mut changed = commit(&call, |_, settings, _| {
         let others = definitions::bridges(&file, settings).into_iter().filter(|other| other.name != name);
@@ -153,7 +151,6 @@ pub(in crate::admin_api::v1) async fn set_destination(
     let config = call.config().clone();
     check_blocking(move || check_destinations(&config, &[options]).map_err(|error| error.to_string()))
         .await?;
-    check_level(&call).await?;
     let entry = definitions::set_destination(&name, Some(&definition));
     let mut changed = commit(&call, |_, _, _| Ok(vec![entry.clone()])).await?;
     let nodes = nodes_with(&call, &|tables| tables.destinations.contains_key(&name)).await;
@@ -205,19 +202,6 @@ async fn check_blocking(check: impl FnOnce() -> Result<(), String> + Send + 'sta
     checked
         .map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
         .map_err(invalid_definition)
-}
-
-/// Fails with 409 if the cluster's feature level is too low to replicate bridges and alert destinations: a
-/// member of an older version would ignore their definitions.
-pub(super) async fn check_level(call: &Call) -> Result<(), ApiError> {
-    Node::await_level_raise(call.node()).await;
-    match call.node().borrow().directory() {
-        Some(directory) if directory.level() < FeatureLevel::REPLICATED_BRIDGES => Err(ApiError::new(
-            StatusCode::CONFLICT,
-            "an older member would ignore this setting; upgrade and start all members, and use their files until then",
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// The responding members whose configuration file defines the bridge or alert destination that `has_table`

@@ -6,9 +6,8 @@ use crate::admin_api::activity::{cluster_time_ms, records};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use broker_core::TopicName;
 use broker_core::internal::activity::{RULES_MAX, SilenceRule};
-use broker_core::{FeatureLevel, TopicName};
-use hyper::StatusCode;
 use quorate_common::admin_types::to_json;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
@@ -16,7 +15,6 @@ use quorate_common::admin_types::v1::devices::{
     Forgotten, NewSilenceRule, PresenceTopics, SilenceQuery, SilenceRuleStatus,
 };
 use quorate_node::access::monitoring;
-use quorate_node::node::Node;
 use serde_json::json;
 
 /// Each new topic is compared with every exclusion.
@@ -68,10 +66,6 @@ pub(in crate::admin_api::v1) async fn set_rule(
     if rule.excludes_all(&rule.filter) {
         return Err(ApiError::bad_request("`except` excludes every topic of `filter`"));
     }
-    if !except.is_empty() && !supports_exclusions(&call).await {
-        let why = "an older member would ignore the exclusions; upgrade and start all members";
-        return Err(ApiError::new(StatusCode::CONFLICT, why));
-    }
     let changed = commit(&call, |_, settings, changed| {
         let rules = monitoring::silence_rules(settings);
         let since_ms = match rules.iter().find(|old| old.filter == rule.filter) {
@@ -92,15 +86,6 @@ pub(in crate::admin_api::v1) async fn set_rule(
         Ok(vec![monitoring::silence_entry(&rule.filter, Some(&SilenceRule { since_ms, ..rule.clone() }))])
     });
     changed.await.map(Json)
-}
-
-/// Whether every member applies the exclusions of a silence rule.
-pub(super) async fn supports_exclusions(call: &Call) -> bool {
-    Node::await_level_raise(call.node()).await;
-    call.node()
-        .borrow()
-        .directory()
-        .is_none_or(|directory| directory.level() >= FeatureLevel::WATCH_EXCLUSIONS)
 }
 
 pub(in crate::admin_api::v1) async fn remove_rule(call: Call, query: SilenceQuery, (): ()) -> Changed {

@@ -4,12 +4,10 @@ use super::commit::{commit, parse_filter};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
-use broker_core::FeatureLevel;
 use quorate_common::admin_types::v1::List;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::admin_types::v1::messages::Qos0Upgrade;
 use quorate_node::access::qos0_upgrades::{entry, filters};
-use quorate_node::node::Node;
 
 /// Each QoS 0 message is compared with every filter.
 const FILTERS_MAX: usize = 64;
@@ -29,7 +27,7 @@ pub(in crate::admin_api::v1) async fn list(
 
 pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(upgrade): Json<Qos0Upgrade>) -> Changed {
     let filter = parse_filter(&call, &upgrade.filter)?;
-    let mut changed = commit(&call, |_, settings, _| {
+    let changed = commit(&call, |_, settings, _| {
         let filters = filters(settings);
         if filters.len() >= FILTERS_MAX && !filters.contains(&filter) {
             let why =
@@ -37,18 +35,8 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(upgrade): Jso
             return Err(ApiError::bad_request(why));
         }
         Ok(vec![entry(&filter, true)])
-    })
-    .await?;
-    Node::await_level_raise(call.node()).await;
-    if call
-        .node()
-        .borrow()
-        .directory()
-        .is_some_and(|directory| directory.level() < FeatureLevel::MESSAGE_MARKS)
-    {
-        changed.warnings.push("QoS 0 is upgraded only after all members run this version".to_owned());
-    }
-    Ok(Json(changed))
+    });
+    changed.await.map(Json)
 }
 
 pub(in crate::admin_api::v1) async fn remove(call: Call, upgrade: Qos0Upgrade, (): ()) -> Changed {

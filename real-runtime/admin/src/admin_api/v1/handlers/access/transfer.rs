@@ -2,8 +2,6 @@
 //! binary bodies are [`SettingsEntries`] in postcard's encoding, and contain password hashes.
 
 use super::commit::commit;
-use super::definitions::check_level;
-use super::monitoring::supports_exclusions;
 use super::revocations::member_keys;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
@@ -13,8 +11,8 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_common::config::bridge_configs;
-use quorate_node::access::definitions::{self, BRIDGE_PREFIX, DESTINATION_PREFIX};
-use quorate_node::access::{monitoring, revocations, transfer};
+use quorate_node::access::definitions::{self, BRIDGE_PREFIX};
+use quorate_node::access::{revocations, transfer};
 use quorate_node::util::tasks::spawn_blocking;
 use serde_json::json;
 use std::cell::Cell;
@@ -65,36 +63,16 @@ pub(in crate::admin_api::v1) async fn import(
         Ok(change)
     });
     let mut changed = changed.await?;
-    changed.warnings.extend(definition_notes(&call, &entries).await);
-    let has_exclusions = entries
-        .iter()
-        .any(|(key, value)| monitoring::decode_rule(key, value).is_some_and(|rule| !rule.except.is_empty()));
-    if has_exclusions && !supports_exclusions(&call).await {
-        let note = "an older member would ignore the exclusions of the backup's silence rules; upgrade and \
-                    start all members";
-        changed.warnings.push(note.to_owned());
-    }
+    changed.warnings.extend(bridge_notes(&call, &entries));
     Ok(Json(changed))
 }
 
-/// The reasons why bridges and alert destinations among the imported `entries` may have no effect.
-async fn definition_notes(call: &Call, entries: &[(String, Bytes)]) -> Vec<String> {
-    let names = |prefix: &str| -> Vec<String> {
-        entries.iter().filter_map(|(key, _)| key.strip_prefix(prefix)).map(str::to_owned).collect()
-    };
-    let (bridges, mut notes) = (names(BRIDGE_PREFIX), Vec::new());
-    if bridges.is_empty() && names(DESTINATION_PREFIX).is_empty() {
-        return notes;
-    }
-    if check_level(call).await.is_err() {
-        notes.push(
-            "an older member would ignore the backup's bridges and alert destinations; upgrade and start all \
-             members"
-                .to_owned(),
-        );
-    }
+/// The reasons why this node cannot run the bridges among the imported `entries`.
+fn bridge_notes(call: &Call, entries: &[(String, Bytes)]) -> Vec<String> {
+    let bridges = Vec::from_iter(entries.iter().filter_map(|(key, _)| key.strip_prefix(BRIDGE_PREFIX)));
+    let mut notes = Vec::new();
     let stored = definitions::bridges(&[], &call.node().borrow().settings());
-    for bridge in stored.into_iter().filter(|bridge| bridges.contains(&bridge.name)) {
+    for bridge in stored.into_iter().filter(|bridge| bridges.contains(&&*bridge.name)) {
         let checked = bridge.options.and_then(|table| {
             bridge_configs(&[table], &call.config().limits).map_err(|error| error.sentence)
         });
