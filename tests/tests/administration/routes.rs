@@ -2,8 +2,9 @@
 
 use super::{ADMIN, MONITOR, get, start};
 use serde_json::{Value, json};
+use std::io::Write as _;
 use std::net::SocketAddr;
-use tests::{Client, ConnectExt as _, http, poll_until, v3};
+use tests::{Client, ConnectExt as _, dial, http, poll_until, v3};
 
 /// The headers of a browser's cross-site request, without and with fetch metadata.
 const FOREIGN: [&str; 2] = [
@@ -93,11 +94,13 @@ fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
     online.publish_retained("kept", &"x".repeat(200));
     let (routes, before) = (documented_routes(node), state(node));
     let status = |method: &str, target: &str, headers: &str, body: &str| {
-        let response = http::request(node, method, target, headers, body);
-        assert!(
-            !response.headers.keys().any(|name| name.as_str().contains("access-control-")),
-            "no other origin may read {target}"
-        );
+        // A trace never ends, so this test cannot wait for complete responses.
+        let (mut stream, length) = (dial(node), body.len());
+        let head = format!("{method} {target} HTTP/1.1\r\nHost: {node}\r\nContent-Length: {length}\r\n");
+        stream.write_all(format!("{head}{headers}\r\n{body}").as_bytes()).expect("the node reads");
+        let response = http::Message::read(stream).expect("the node responds");
+        let head = response.head.to_lowercase();
+        assert!(!head.contains("access-control-"), "no other origin may read {target}");
         response.status()
     };
     let call = |route: &Route, headers: &str| status(&route.method, &route.target, headers, route.body);
