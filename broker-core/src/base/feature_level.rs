@@ -158,7 +158,7 @@ impl FeatureLevel {
         format!(
             "the installed binary supports feature levels up to {self}, and this release links only to \
              members that support level {}; either stop all members, upgrade them and start them again, or \
-             first upgrade them one by one to release c8cb122c (docs/guide/operations.md#upgrade-quorate)",
+             first upgrade them one by one to release c8cb122c (docs/guide/operations.md#from-a-release-before-c8cb122c)",
             FeatureLevel::OLDEST_SERVED
         )
     }

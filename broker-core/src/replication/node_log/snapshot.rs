@@ -100,16 +100,15 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
         chunks.extend(entries);
     }
     // Later feature levels added WAL record types, but did not change the snapshot header's format.
-    let version = VERSIONS.of(level.min(FeatureLevel::VERSIONED_FORMATS));
-    chunks[0] = if level == FeatureLevel::FIRST {
+    chunks[0] = if level == FeatureLevel::FIRST && clocks.is_empty() {
         format::encode(
-            version,
+            VERSIONS.of(FeatureLevel::FIRST),
             &SnapshotHeaderV7 { boot_epoch, directory, removed_replicas, data_dir_id, introductions, groups },
         )
     } else {
         let directory = directory.as_ref().map(Directory::encode);
         format::encode(
-            version,
+            VERSIONS.of(FeatureLevel::VERSIONED_FORMATS),
             &SnapshotHeader {
                 boot_epoch,
                 directory,
@@ -180,7 +179,7 @@ fn index(count: u32) -> usize {
     usize::try_from(count).expect("u32 fits usize")
 }
 
-/// The header chunk in format version 7, written by earlier releases and at feature level 1.
+/// The header chunk in format version 7, for feature level 1. It cannot hold clock offsets.
 #[derive(Serialize, Deserialize)]
 struct SnapshotHeaderV7 {
     boot_epoch: u64,

@@ -321,6 +321,8 @@ fn snapshot_encoding_is_stable_and_preserves_feature_level() {
         clocks: clocks(),
         ..NodeRecord::default()
     };
+    let before_the_rise = NodeRecord { directory: None, ..node_state.clone() };
+    assert_eq!(read(&write(&before_the_rise)).map(|it| it.clocks), Some(clocks()));
     hold("NodeSnapshot", read, write, &[("Held", node_state)]);
 }
 
