@@ -25,6 +25,7 @@ use sim::history::{Packet, What};
 /// - If a node or link fails or is slow, a PUBLISH to a clean session may wait 2 s for a delivery that
 ///   bypasses the Raft log to time out. Any other PUBLISH may then wait 0.25 s for its leader to ask further
 ///   voters.
+/// - A member of a new cluster serves only once it has learned of the rise to feature level 6.
 /// - A link counts as failing until both of its nodes have noticed that it is down.
 /// - In a cluster, a clean session's SUBSCRIBE may wait for the hub queue to drain if its node delivers at
 ///   least 4,096 retained messages to clean sessions at that time: one commit for every 1,024 of them.

@@ -12,6 +12,7 @@
 
 mod budget;
 mod connectivity;
+mod first_rise;
 mod impairments;
 mod leadership;
 mod throttling;
@@ -95,7 +96,8 @@ pub(crate) struct Availability {
     pub(crate) reconfigured_at: Instant,
     nodes: Vec<NodeId>,
     throttling: Option<Throttling>,
-    /// By node and shard: when the node, or its link to the shard's leader, was not healthy.
+    /// By node and shard: when the node, or its link to the shard's leader, was not healthy, or the node
+    /// waited for the feature level at which it serves.
     unreachable: Vec<Vec<Vec<Interval>>>,
     /// When the leaders of two shards were not connected.
     leaders_apart: Vec<Interval>,
@@ -163,6 +165,12 @@ impl Availability {
         let segments = connectivity::segments(nodes, impairments, catch_up, splits, model.ground.last_at);
         availability.analyze_shards(model, &segments);
         availability.analyze_paths(&segments);
+        if model.ground.is_cluster() {
+            for (node, by_shard) in availability.nodes.iter().zip(&mut availability.unreachable) {
+                let waits = first_rise::waits(model, *node);
+                by_shard.iter_mut().for_each(|intervals| intervals.extend(&waits));
+            }
+        }
         Some(availability)
     }
 
