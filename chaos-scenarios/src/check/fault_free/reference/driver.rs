@@ -22,7 +22,7 @@ use broker_core::codec::packet::{
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use bytestring::ByteString;
-use quorate_testbed::{Config, Schedule, Testbed};
+use quorate_testbed::{Config, Schedule, Storage, Testbed};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
@@ -71,12 +71,18 @@ impl<'a> Driver<'a> {
         if let Some(quota) = quota {
             quota.lower(&mut limits);
         }
+        let mut config = testbed::config(architecture, deployment.nodes, deployment.shards);
+        // The model's full queue drops the newest message. Only a node with files logs such a policy.
+        if quota.is_some_and(Quota::limits_queues) {
+            config.storage = Storage::Files;
+            config.backlog.is_unlimited = false;
+        }
         let testbed = testbed::start(Config {
             schedule: Schedule::Shuffled,
             seed,
             limits: limits.clone(),
             snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
-            ..testbed::config(architecture, deployment.nodes, deployment.shards)
+            ..config
         });
         let differences = Differences {
             separate_nodes: policy(architecture).is_some(),
