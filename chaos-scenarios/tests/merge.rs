@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
@@ -65,14 +65,6 @@ impl Sandbox {
         let mut value = serde_json::from_str(&self.read(name)).expect("the file is JSON");
         edit(&mut value);
         self.write(name, &value.to_string());
-    }
-
-    /// Converts a file to the format of the released versions.
-    fn remove_manifest(&self, name: &str) {
-        self.edit(name, |value| {
-            let fields = value.as_object_mut().expect("the file is an object");
-            assert!(fields.remove("campaign").is_some() && fields.remove("checksum").is_some());
-        });
     }
 }
 
@@ -183,6 +175,7 @@ fn unusable_files_are_named_with_the_cause() {
         ("6 seeds, 0 violations", "invalid JSON"),
         (r#"{"story": "swarm"}"#, "is not a result of `chaos run --json`"),
         (&good.replace("\"seeds\": 6", "\"seeds\": 7"), "checksum does not match"),
+        (r#"{"stories":{}}"#, "an early release wrote it"),
         (&good.replace("\"campaign\"", "\"campaigm\""), "checksum does not match"),
         (&good.replace("\"checksum\"", "\"checksun\""), "checksum does not match"),
     ] {
@@ -192,40 +185,6 @@ fn unusable_files_are_named_with_the_cause() {
     sandbox.write("windows", &format!("\u{feff}{}", good.replace('\n', "\r\n")));
     sandbox.edit("good", |_| {});
     sandbox.expect("chaos merge windows && chaos merge good", 0, &["verified"]);
-}
-
-#[test]
-fn files_of_released_versions_merge_with_a_caveat() {
-    let sandbox = Sandbox::new();
-    for name in ["1.json", "2.json"] {
-        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released-parts").join(name);
-        fs::copy(fixture, sandbox.path(name)).expect("the fixture exists");
-    }
-    let output = sandbox.expect("chaos merge 1.json 2.json --json both", 0, &["not verified: completeness"]);
-    assert!(output.ends_with("\n4 seeds, 0 violations, 0 liveness failures, 0 crashes\n"), "{output}");
-    assert!(!output.contains("warning"), "{output}");
-    sandbox.expect("chaos merge both 1.json", 0, &["not verified", "1.json has 2 runs and both has 4"]);
-    sandbox.expect(
-        "cp 1.json copy && chaos merge 1.json 2.json copy",
-        2,
-        &["1.json and copy have identical"],
-    );
-    sandbox.part("2/2", "new");
-    sandbox.expect("chaos merge 1.json new", 2, &["different builds"]);
-
-    for (field, number) in [("seeds", 3), ("violations", 1), ("published", 1 << 20), ("messages", u64::MAX)] {
-        sandbox.write("copy", &sandbox.read("1.json"));
-        sandbox.edit("copy", |value| value[field] = number.into());
-        sandbox.expect("chaos merge copy 2.json", 2, &["copy is damaged"]);
-    }
-    sandbox.edit("2.json", |value| value["situations"]["added later"] = 0.into());
-    sandbox.expect("chaos merge 1.json 2.json", 0, &["list different coverage points"]);
-
-    for seeds in ["1", "2"] {
-        sandbox.expect(&format!("chaos run {FAILING} --seeds {seeds} --json {seeds}"), 1, &[]);
-        sandbox.remove_manifest(seeds);
-    }
-    sandbox.expect("chaos merge 1 2", 2, &["both contain seed 5 of queued-at-crash"]);
 }
 
 #[test]
@@ -241,15 +200,6 @@ fn checkpoints_are_reused_only_for_the_same_runs() {
         2,
         &["--seeded-bug: not set and early"],
     );
-
-    sandbox.remove_manifest(first);
-    let caveat = "not verified: build and seeds of 2 runs";
-    sandbox.expect(&run("--seeds 6 --json a"), 0, &["resumed 6 of 6 runs", caveat]);
-    sandbox.expect("chaos merge a", 0, &[caveat]);
-    let other: Value =
-        serde_json::from_str(&sandbox.read("p/00001-pubcomp-without-delivery-2-2.json")).expect("JSON");
-    sandbox.edit(first, |value| value["first"] = other["first"].clone());
-    sandbox.expect(&run("--seeds 6"), 2, &["older version of chaos, whose runs differ"]);
 
     sandbox.write(first, r#"{"first":"#);
     sandbox.expect(&run("--seeds 6"), 2, &["is truncated", "Delete the file"]);

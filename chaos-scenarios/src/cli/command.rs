@@ -127,7 +127,6 @@ impl Command {
     pub(crate) fn engine(&self) -> Option<Engine> {
         match self {
             Command::Run(args) => Some(args.runner.engine),
-            Command::Merge(args) => Some(args.engine.value),
             Command::Replay(args) => Some(args.runner.engine),
             Command::Worker(args) => Some(args.runner.engine),
             _ => None,

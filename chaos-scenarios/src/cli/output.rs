@@ -41,7 +41,8 @@ impl OutputArgs {
         let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
         store(self.markdown.as_deref(), || Ok(report::markdown(engine, summary, &notes)))?;
         store(self.json.as_deref(), || {
-            ResultFile::render(summary, origin.provenance.as_ref()).map_err(|error| error.to_string())
+            ResultFile::render(summary, origin.provenance.as_ref().expect("--json records it"))
+                .map_err(|error| error.to_string())
         })?;
         store(self.junit.as_deref(), || {
             report::junit(engine, summary, &notes).map_err(|error| error.to_string())

@@ -40,10 +40,10 @@ pub(crate) fn run(args: &RunArgs) -> Result<u8, String> {
     let planned_runs = tasks.len() as u64;
     let uses_seeds =
         args.seeds.is_explicit || (minutes(args, engine).is_none() && args.until_plateau.is_none());
-    let mut recorder = Recorder::new(args, uses_seeds)?;
+    let recorder = Recorder::new(args, uses_seeds)?;
     interrupt::install_handlers()?;
     let summary = match engine {
-        Engine::Des => run_in_simulator(args, &tasks, jobs, &mut recorder)?,
+        Engine::Des => run_in_simulator(args, &tasks, jobs, &recorder)?,
         _ => run_in_subprocesses(args, engine, tasks, jobs)?,
     };
     let last = match args.until_failure {
@@ -52,8 +52,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<u8, String> {
     };
     let early = if interrupt::goes_on() { "" } else { "stopped early: these are the results so far\n" };
     let interrupted = !interrupt::goes_on() && summary.seeds + summary.regressions < planned_runs;
-    let (bug_option, notes) = (args.seeded.option(), recorder.notes());
-    let origin = Origin { engine, bug_option, notes, provenance: recorder.finish(interrupted) };
+    let bug_option = args.seeded.option();
+    let origin = Origin { engine, bug_option, notes: Vec::new(), provenance: recorder.finish(interrupted) };
     let status = args.output.report(&origin, &summary, &format!("{early}{last}"))?;
     Ok(match (args.batch, interrupted) {
         (false, _) => status,
@@ -110,7 +110,7 @@ fn run_in_simulator(
     args: &RunArgs,
     tasks: &[Task],
     jobs: usize,
-    recorder: &mut Recorder,
+    recorder: &Recorder,
 ) -> Result<Summary, String> {
     let bar = bar(tasks.len() as u64);
     let perform = |task: &Task| account::run(task.story, task.seed, args.seeded.bug);

@@ -4,10 +4,8 @@ use crate::run::campaign::Summary;
 use crate::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY};
 use crate::run::campaign::result_file::{Provenance, ResultFile};
 use crate::run::engines::Engine;
-use crate::run::report::{Origin, unverified_note};
-use broker_core::internal::base::collect::CollectBTree as _;
+use crate::run::report::Origin;
 use quorate_common::escape::shell_word;
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// The maximum number of parts in a campaign.
@@ -18,41 +16,16 @@ const LINES_MAX: usize = 100;
 /// The name of a file, and some of its content.
 type Named<'a, T> = (&'a str, &'a T);
 
-/// The options of a merge.
-#[derive(Clone, Copy)]
-pub struct Options {
-    /// Whether parts may be missing or interrupted.
-    pub partial: bool,
-    /// The engine of the parts, if the user names it. Files of older versions do not record it.
-    pub engine: Option<Engine>,
-}
-
-/// Combines the result files with these names.
+/// Combines the result files with these names. With `partial`, parts may be missing or interrupted.
 ///
 /// # Errors
 /// If a file is unusable, or the files are not the parts of one campaign.
-pub fn merge(names: &[String], options: Options) -> Result<(Origin, Summary), String> {
+pub fn merge(names: &[String], partial: bool) -> Result<(Origin, Summary), String> {
     let files = load(names)?;
     let recorded: Vec<Named<Provenance>> =
-        files.iter().filter_map(|(name, file)| Some((*name, file.provenance.as_ref()?))).collect();
-    let origin = match (recorded.first(), files.iter().find(|(_, file)| file.provenance.is_none())) {
-        (Some((new, _)), Some((old, _))) => {
-            return Err(format!(
-                "{new} and {old} come from different builds: an older version of chaos wrote {old}. \
-                 Run all parts with copies of one executable"
-            ));
-        }
-        (Some(_), None) => {
-            let failures = files.iter().map(|(_, file)| file.summary.failures.len()).sum();
-            verify(options, &recorded, failures)?
-        }
-        (None, _) => {
-            let summaries: Vec<_> = files.iter().map(|(name, file)| (*name, &file.summary)).collect();
-            let notes = verify_without_manifests(&summaries)?;
-            let engine = options.engine.unwrap_or(Engine::Des);
-            Origin { engine, bug_option: String::new(), provenance: None, notes }
-        }
-    };
+        files.iter().map(|(name, file)| (*name, &file.provenance)).collect();
+    let failures = files.iter().map(|(_, file)| file.summary.failures.len()).sum();
+    let origin = verify(partial, &recorded, failures)?;
     let mut total = Summary::default();
     for (_, file) in files {
         total.join(file.summary);
@@ -74,17 +47,13 @@ fn load(names: &[String]) -> Result<Vec<(&str, ResultFile)>, String> {
 }
 
 /// Verifies the build, the parameters and the part numbers. `failures` counts the failed runs.
-pub(crate) fn verify(
-    options: Options,
-    files: &[Named<Provenance>],
-    failures: usize,
-) -> Result<Origin, String> {
+pub(crate) fn verify(partial: bool, files: &[Named<Provenance>], failures: usize) -> Result<Origin, String> {
     let manifest = common_manifest(files)?;
     let parts: Vec<Named<Part>> =
         files.iter().flat_map(|(name, file)| file.parts.iter().map(|part| (*name, part))).collect();
     let unfinished = unfinished_parts(manifest, &parts)?;
     let campaign = format!("`{}`, build {}", manifest.command(&[]), manifest.build);
-    let mut notes = vec![match (unfinished.len(), options.partial) {
+    let notes = vec![match (unfinished.len(), partial) {
         (0, _) => format!("verified: all {} parts of {campaign}", parts.len()),
         (_, true) => format!("incomplete: {campaign}{}", list(&unfinished)),
         (_, false) => {
@@ -96,13 +65,11 @@ pub(crate) fn verify(
             ));
         }
     }];
-    let unverified_runs = parts.iter().map(|(_, part)| part.unverified_runs).fold(0, usize::saturating_add);
-    notes.extend((unverified_runs > 0).then(|| unverified_note(unverified_runs)));
     let bug_option =
         manifest.option(SEEDED_BUG_KEY).map(|name| format!(" --seeded-bug {}", shell_word(name)));
     let parts = parts.into_iter().map(|(_, part)| part.clone()).collect();
     Ok(Origin {
-        engine: engine(options, manifest)?,
+        engine: engine(manifest)?,
         bug_option: bug_option.unwrap_or_default(),
         provenance: Some(Provenance { manifest: manifest.clone(), parts }),
         notes,
@@ -128,12 +95,9 @@ fn common_manifest<'a>(files: &[Named<'a, Provenance>]) -> Result<&'a Manifest, 
     Ok(manifest)
 }
 
-/// The engine of the parts. An explicit `--engine` must agree with it.
-fn engine(options: Options, manifest: &Manifest) -> Result<Engine, String> {
+/// The engine of the parts.
+fn engine(manifest: &Manifest) -> Result<Engine, String> {
     let name = manifest.option("engine").unwrap_or(Engine::Des.name());
-    if options.engine.is_some_and(|given| given.name() != name) {
-        return Err(format!("the parts ran on the engine {name}; leave out --engine"));
-    }
     let engine = Engine::ALL.into_iter().find(|engine| engine.name() == name);
     engine.ok_or_else(|| {
         format!("the parts ran on the unknown engine {name}; merge with the chaos that ran them")
@@ -213,54 +177,6 @@ fn file_name((name, part): Named<Part>, index: usize, count: usize) -> String {
 
 fn gcd(a: usize, b: usize) -> usize {
     if b == 0 { a } else { gcd(b, a % b) }
-}
-
-/// Checks the result files of older versions, which do not record their build and parameters. Returns notes
-/// on what could not be verified.
-fn verify_without_manifests(files: &[Named<Summary>]) -> Result<Vec<String>, String> {
-    let runs = |summary: &Summary| summary.seeds + summary.regressions;
-    let (mut contents, mut failures, mut overlaps) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-    for &(name, summary) in files.iter().filter(|(_, summary)| runs(summary) > 0) {
-        let content = serde_json::to_string(summary).map_err(|error| error.to_string())?;
-        if let Some(other) = contents.insert(content, name) {
-            overlaps.push(format!("{other} and {name} have identical results"));
-            continue;
-        }
-        for trial in &summary.failures {
-            // A campaign runs a seed twice if it is also one of the known regression seeds.
-            let may_repeat = summary.regressions > 0;
-            if let Some((other, false)) = failures.insert((trial.story, trial.seed), (name, may_repeat))
-                && !may_repeat
-            {
-                overlaps
-                    .push(format!("{other} and {name} both contain seed {} of {}", trial.seed, trial.story));
-            }
-        }
-    }
-    refuse_if_any("some runs would be counted twice", &overlaps, "Leave out one file of each pair")?;
-
-    let mut notes = vec![
-        "not verified: completeness, overlap, interruptions, build and parameters. An older version of chaos \
-         wrote these files, and did not record them"
-            .to_owned(),
-    ];
-    let by_runs = || files.iter().map(|(name, summary)| (runs(summary), *name));
-    if let Some(((fewest, short), (most, long))) = by_runs().min().zip(by_runs().max())
-        && most - fewest > 1
-    {
-        notes.push(format!(
-            "warning: {short} has {fewest} runs and {long} has {most}. A part stopped early, or has other parameters"
-        ));
-    }
-    let situations = |summary: &Summary| summary.situations.keys().copied().collect_btree::<BTreeSet<_>>();
-    if let Some((other, _)) = files.iter().find(|(_, summary)| situations(summary) != situations(files[0].1))
-    {
-        notes.push(format!(
-            "warning: {} and {other} list different coverage points. Their builds or scenarios differ",
-            files[0].0
-        ));
-    }
-    Ok(notes)
 }
 
 fn refuse_if_any(title: &str, problems: &[String], advice: &str) -> Result<(), String> {

@@ -24,18 +24,10 @@ pub struct Origin {
     pub engine: Engine,
     /// The `--seeded-bug` option for replay commands, with a leading space. Empty without a seeded bug.
     pub bug_option: String,
-    /// The build, the parameters and the parts, if they were recorded.
+    /// The build, the parameters and the parts. `None` if no file needs them.
     pub provenance: Option<Provenance>,
     /// Statements about completeness and verification. Every report includes them.
     pub notes: Vec<String>,
-}
-
-/// The note for runs that were resumed from checkpoints without a manifest.
-pub(crate) fn unverified_note(runs: usize) -> String {
-    format!(
-        "not verified: build and seeds of {runs} runs from the checkpoints of an older version of chaos; \
-         only the first run of each checkpoint was repeated"
-    )
 }
 
 /// The results for CI systems. Each scenario is a test case, with a failure for each seed that failed.

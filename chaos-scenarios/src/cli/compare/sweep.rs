@@ -244,7 +244,7 @@ impl Sweep<'_> {
         let (index, count) = self.args.shard.unwrap_or((1, 1));
         let interrupted = self.results.runs.len() < self.planned_runs();
         let resume_options = interrupted.then(|| "--batch".to_owned()).into_iter().collect();
-        let part = Part { index, count, interrupted, resume_options, unverified_runs: 0 };
+        let part = Part { index, count, interrupted, resume_options };
         Some(Provenance { manifest: self.manifest.clone()?, parts: vec![part] })
     }
 }

@@ -4,14 +4,13 @@ use super::args::RunArgs;
 use crate::check::trial::Trial;
 use crate::cli::args::EngineArgs;
 use crate::cli::print::note;
-use crate::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
+use crate::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS};
 use crate::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, ScenarioFile, hash_file};
 use crate::run::campaign::result_file::Provenance;
 use crate::run::campaign::{Summary, Task};
 use crate::run::engines::Engine;
 #[cfg(not(madsim))]
 use crate::run::engines::process::AbortOn;
-use crate::run::report::unverified_note;
 use indicatif::ProgressBar;
 use std::path::Path;
 
@@ -20,7 +19,6 @@ pub(super) struct Recorder<'a> {
     args: &'a RunArgs,
     /// `None` if no file needs it, because hashing the executable takes time.
     manifest: Option<Manifest>,
-    unverified_runs: usize,
 }
 
 impl<'a> Recorder<'a> {
@@ -28,12 +26,12 @@ impl<'a> Recorder<'a> {
     pub(super) fn new(args: &'a RunArgs, uses_seeds: bool) -> Result<Self, String> {
         let is_needed = args.output.json.is_some() || args.pieces.is_some();
         let manifest = is_needed.then(|| manifest(args, uses_seeds)).transpose();
-        Ok(Recorder { args, manifest: manifest.map_err(|error| error.to_string())?, unverified_runs: 0 })
+        Ok(Recorder { args, manifest: manifest.map_err(|error| error.to_string())? })
     }
 
     /// Executes the runs that have no checkpoint in `directory`.
     pub(super) fn run_with_checkpoints(
-        &mut self,
+        &self,
         directory: &str,
         tasks: &[Task],
         perform: impl Fn(&Task) -> Trial + Sync,
@@ -52,10 +50,9 @@ impl<'a> Recorder<'a> {
             saves_failures: true,
         };
         let mut resumed_runs = 0;
-        let on_resumed = |piece: Resumed| {
-            bar.inc(piece.runs as u64);
-            resumed_runs += piece.runs;
-            self.unverified_runs += if piece.is_verified { 0 } else { piece.runs };
+        let on_resumed = |runs: usize| {
+            bar.inc(runs as u64);
+            resumed_runs += runs;
         };
         let summary = checkpoints
             .run(
@@ -73,18 +70,13 @@ impl<'a> Recorder<'a> {
         Ok(summary)
     }
 
-    /// Notes on what could not be verified, to print with the results.
-    pub(super) fn notes(&self) -> Vec<String> {
-        (self.unverified_runs > 0).then(|| unverified_note(self.unverified_runs)).into_iter().collect()
-    }
-
     /// The provenance for the result file.
     pub(super) fn finish(self, interrupted: bool) -> Option<Provenance> {
         let (index, count) = self.args.shard.unwrap_or((1, 1));
         let pieces = self.args.pieces.clone().map(|folder| ["--pieces".to_owned(), folder]);
         let size = self.args.piece_size.map(|size| ["--piece-size".to_owned(), size.to_string()]);
         let resume_options = pieces.into_iter().chain(size).flatten().filter(|_| interrupted).collect();
-        let part = Part { index, count, interrupted, resume_options, unverified_runs: self.unverified_runs };
+        let part = Part { index, count, interrupted, resume_options };
         Some(Provenance { manifest: self.manifest?, parts: vec![part] })
     }
 }

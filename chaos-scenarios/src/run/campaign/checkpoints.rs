@@ -6,11 +6,8 @@
 
 use super::manifest::{Manifest, SEEDED_BUG_KEY, hash_text};
 use super::{Summary, Task, result_file, run_while};
-use crate::check::fault_free::Check;
 use crate::check::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
-use sim::TraceHash;
-use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -32,24 +29,11 @@ pub(crate) struct Checkpoints<'a> {
     pub saves_failures: bool,
 }
 
-/// A batch of runs that was loaded from its checkpoint.
-#[derive(Clone, Copy, Debug)]
-pub struct Resumed {
-    /// The number of runs.
-    pub runs: usize,
-    /// False for the checkpoint of an older version, which records neither build nor parameters.
-    pub is_verified: bool,
-}
-
-#[derive(Serialize, Deserialize)]
+#[derive(Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 struct Checkpoint {
-    /// The trace hash of the first run. In checkpoints of older versions, only this identifies the build.
-    first: TraceHash,
     summary: Summary,
-    /// Written by [`result_file::render`].
-    #[serde(skip_serializing)]
-    campaign: Option<Origin>,
+    campaign: Origin,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -62,7 +46,7 @@ struct Origin {
 
 impl Checkpoints<'_> {
     /// Makes the runs that have no checkpoint yet, and returns the summary of all runs. No new run
-    /// begins once `keep_running` returns false.
+    /// begins once `keep_running` returns false. `on_resumed` gets the number of runs in each loaded checkpoint.
     ///
     /// # Errors
     /// If the directory cannot be read or written, or if a checkpoint is damaged or belongs to
@@ -74,35 +58,28 @@ impl Checkpoints<'_> {
         perform: impl Fn(&Task) -> Trial + Sync,
         keep_running: impl Fn() -> bool + Sync,
         mut on_trial: impl FnMut(&Trial),
-        mut on_resumed: impl FnMut(Resumed),
+        mut on_resumed: impl FnMut(usize),
     ) -> io::Result<Summary> {
         fs::create_dir_all(self.directory)?;
         let mut pieces = Vec::new();
         for (number, tasks) in tasks.chunks(self.piece_runs).enumerate() {
             let path = self.path(number, tasks);
-            let saved = path.try_exists()?.then(|| self.load(&path, tasks, &perform)).transpose();
+            let saved = path.try_exists()?.then(|| self.load(&path, tasks)).transpose();
             let saved = saved.map_err(|cause| io::Error::other(format!("{} {cause}", path.display())))?;
             pieces.push((path, tasks, saved));
         }
         // Start from a summary of no runs, which lists the campaign's coverage points with a count of zero.
         let mut total = run_while(tasks, 1, &perform, false, || false, |_| {});
         for (path, tasks, saved) in pieces {
-            if let Some(Checkpoint { summary, campaign, .. }) = saved {
-                on_resumed(Resumed { runs: tasks.len(), is_verified: campaign.is_some() });
+            if let Some(summary) = saved {
+                on_resumed(tasks.len());
                 total.join(summary);
             } else if keep_running() {
-                let mut first = None;
-                let summary = run_while(tasks, jobs, &perform, false, &keep_running, |trial| {
-                    if (trial.story, trial.seed) == (tasks[0].story.name, tasks[0].seed) {
-                        first = Some(trial.trace);
-                    }
-                    on_trial(trial);
-                });
-                if let Some(first) = first
-                    && summary.seeds + summary.regressions == tasks.len() as u64
+                let summary = run_while(tasks, jobs, &perform, false, &keep_running, &mut on_trial);
+                if summary.seeds + summary.regressions == tasks.len() as u64
                     && (self.saves_failures || summary.ending() == Ending::Holds)
                 {
-                    self.save(&path, tasks, &Checkpoint { first, summary: summary.clone(), campaign: None })?;
+                    self.save(&path, tasks, &summary)?;
                 }
                 total.join(summary);
             }
@@ -124,28 +101,15 @@ impl Checkpoints<'_> {
     }
 
     /// Loads and verifies a checkpoint. An error continues a sentence that starts with the path.
-    fn load(
-        &self,
-        path: &Path,
-        tasks: &[Task],
-        perform: impl Fn(&Task) -> Trial,
-    ) -> Result<Checkpoint, String> {
+    fn load(&self, path: &Path, tasks: &[Task]) -> Result<Summary, String> {
         let checkpoint = result_file::read(path, "summary", "a checkpoint")
             .and_then(result_file::parse::<Checkpoint>)
-            .and_then(|checkpoint| result_file::check_counters(&checkpoint.summary).map(|()| checkpoint))
             .map_err(|cause| format!("{cause}. Delete the file to repeat its runs"))?;
-        let mismatch = match &checkpoint.campaign {
-            Some(origin) => self.mismatch(origin, tasks),
-            None => (self.manifest.option(SEEDED_BUG_KEY).is_some_and(|name| name != "none")
-                || !has_scenarios_of(&checkpoint.summary, tasks)
-                || checkpoint.first != perform(&tasks[0]).trace)
-                .then(|| "was written by an older version of chaos, whose runs differ".to_owned()),
-        };
-        match mismatch {
+        match self.mismatch(&checkpoint.campaign, tasks) {
             Some(cause) => Err(format!(
                 "{cause}. Resume with the original executable and options, or use another directory"
             )),
-            None => Ok(checkpoint),
+            None => Ok(checkpoint.summary),
         }
     }
 
@@ -162,28 +126,20 @@ impl Checkpoints<'_> {
     }
 
     /// Writes a checkpoint atomically, so that neither a kill nor a power loss leaves half a file.
-    fn save(&self, path: &Path, tasks: &[Task], checkpoint: &Checkpoint) -> io::Result<()> {
+    fn save(&self, path: &Path, tasks: &[Task], summary: &Summary) -> io::Result<()> {
+        #[derive(Serialize)]
+        struct Body<'a> {
+            summary: &'a Summary,
+        }
         let origin = Origin { manifest: self.manifest.clone(), runs: self.hash_runs(tasks) };
         // As for any other file, the umask decides who may read it.
         let permissions = Permissions::from_mode(0o666);
         let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(self.directory)?;
-        file.write_all(result_file::render(checkpoint, &origin)?.as_bytes())?;
+        file.write_all(result_file::render(&Body { summary }, &origin)?.as_bytes())?;
         file.as_file().sync_all()?;
         file.persist(path)?;
         Ok(())
     }
-}
-
-/// Whether `summary` has as many runs of each scenario as `tasks`. A failed fault-free [`Check`] replaces the
-/// run after which it was executed.
-fn has_scenarios_of(summary: &Summary, tasks: &[Task]) -> bool {
-    let mut expected: BTreeMap<&str, u64> = BTreeMap::new();
-    for task in tasks {
-        *expected.entry(task.story.name).or_default() += 1;
-    }
-    let is_expected = |name: &str, runs| Check::find(name).is_some() || expected.get(name) >= Some(runs);
-    summary.stories.iter().all(|(name, (runs, _))| is_expected(name, runs))
-        && summary.stories.values().map(|(runs, _)| runs).sum::<u64>() == tasks.len() as u64
 }
 
 #[cfg(test)]
@@ -192,6 +148,7 @@ mod tests {
     use crate::check::trial;
     use crate::generate::families;
     use crate::run::campaign;
+    use std::collections::BTreeMap;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn tasks() -> Vec<Task> {
@@ -216,8 +173,7 @@ mod tests {
             Checkpoints { directory, piece_runs: 3, manifest: &manifest, saves_failures: false };
         let perform = |task: &Task| trial::run(task.story, task.seed);
         let mut resumed = 0;
-        let summary =
-            checkpoints.run(&tasks(), 1, perform, keep_running, |_| {}, |piece| resumed += piece.runs)?;
+        let summary = checkpoints.run(&tasks(), 1, perform, keep_running, |_| {}, |runs| resumed += runs)?;
         Ok((summary, resumed))
     }
 

@@ -128,8 +128,6 @@ pub struct Part {
     pub interrupted: bool,
     /// The options of `chaos run` that resume an interrupted part from its checkpoints.
     pub resume_options: Vec<String>,
-    /// The number of runs that came from checkpoints without a manifest.
-    pub unverified_runs: usize,
 }
 
 impl fmt::Display for Part {

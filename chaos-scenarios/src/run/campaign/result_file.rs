@@ -1,19 +1,16 @@
 //! The JSON files of a campaign: the results of `--json`, and the checkpoints of `--pieces`.
 //!
-//! Both add two fields to their released format: `campaign`, which identifies the runs, and
+//! Both end with two fields: `campaign`, which identifies the runs, and
 //! `checksum`. The checksum covers the JSON value, so white space and key order do not matter.
 
 use super::Summary;
 use super::manifest::{Manifest, Part, hash_text};
-use crate::check::trial::Ending;
 use crate::input_file;
 use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::path::Path;
 
-/// The largest plausible counter. Sums of such counters cannot overflow.
-const COUNTER_MAX: u64 = 1 << 44;
 const UTF8_BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
 
 /// The origin of a result file's runs.
@@ -37,8 +34,8 @@ impl Provenance {
 pub(crate) struct ResultFile {
     /// The results.
     pub summary: Summary,
-    /// `None` in the files of older versions.
-    pub provenance: Option<Provenance>,
+    /// The origin of the runs.
+    pub provenance: Provenance,
 }
 
 impl ResultFile {
@@ -50,12 +47,11 @@ impl ResultFile {
     pub(crate) fn load(path: &Path) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Header {
-            campaign: Option<Provenance>,
+            campaign: Provenance,
         }
         let value = read(path, "stories", "a result of `chaos run --json`")?;
         let (summary, Header { campaign }) = (parse(value)?, parse(value)?);
-        check_counters(&summary)?;
-        if campaign.as_ref().is_some_and(|it| !it.has_valid_parts()) {
+        if !campaign.has_valid_parts() {
             return Err("is damaged: it has no valid part number".to_owned());
         }
         Ok(ResultFile { summary, provenance: campaign })
@@ -65,7 +61,7 @@ impl ResultFile {
     ///
     /// # Errors
     /// If a value has no JSON form.
-    pub(crate) fn render(summary: &Summary, provenance: Option<&Provenance>) -> serde_json::Result<String> {
+    pub(crate) fn render(summary: &Summary, provenance: &Provenance) -> serde_json::Result<String> {
         #[derive(Serialize)]
         struct Diagnosed<'a> {
             story: &'a str,
@@ -85,11 +81,7 @@ impl ResultFile {
             let cause = trial.finding()?.because.diagnosed_cause()?;
             Some(Diagnosed { story: trial.story, seed: trial.seed, cause })
         });
-        let body = Body { summary, diagnoses: diagnoses.collect() };
-        match provenance {
-            Some(provenance) => render(&body, provenance),
-            None => serde_json::to_string_pretty(&body),
-        }
+        render(&Body { summary, diagnoses: diagnoses.collect() }, provenance)
     }
 }
 
@@ -129,9 +121,11 @@ pub(crate) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Val
         _ => return Err(format!("is not {kind}: it has no field `{marker}`")),
     };
     let checksum = fields.remove("checksum");
-    let needs_checksum = checksum.is_some() || fields.contains_key("campaign");
+    if checksum.is_none() && !fields.contains_key("campaign") {
+        return Err("has no checksum, so an early release wrote it; use the chaos of that release".to_owned());
+    }
     let mut value = Value::Object(fields);
-    if needs_checksum && checksum != Some(Value::String(checksum_of(&mut value))) {
+    if checksum != Some(Value::String(checksum_of(&mut value))) {
         return Err("is damaged or was edited: its checksum does not match".to_owned());
     }
     Ok(Box::leak(Box::new(value)))
@@ -146,30 +140,4 @@ pub(crate) fn parse<T: Deserialize<'static>>(value: &'static Value) -> Result<T,
 fn checksum_of(value: &mut Value) -> String {
     value.sort_all_objects();
     hash_text(&value.to_string())
-}
-
-/// Checks that the counters agree with each other. This finds damage in files without a checksum.
-pub(super) fn check_counters(summary: &Summary) -> Result<(), String> {
-    let Summary { seeds, regressions, violations, liveness_failures, crashes, .. } = *summary;
-    let mut counters = [seeds, regressions, summary.simulated_ms, summary.messages, summary.connections]
-        .into_iter()
-        .chain(summary.stories.values().flat_map(|&(runs, failed)| [runs, failed]))
-        .chain([&summary.faults, &summary.broken, &summary.situations].into_iter().flatten().map(|(_, n)| *n))
-        .chain(summary.coverage.counts());
-    let listed = |ending| summary.failures.iter().filter(|trial| trial.ending() == ending).count() as u64;
-    let cause = if counters.any(|counter| counter > COUNTER_MAX) {
-        "a counter is implausibly large"
-    } else if summary.stories.values().map(|(runs, _)| runs).sum::<u64>() != seeds + regressions {
-        "the runs of its scenarios do not add up to its seeds"
-    } else if [Ending::Violation, Ending::Liveness, Ending::Crash, Ending::Holds].map(listed)
-        != [violations, liveness_failures, crashes, 0]
-        || summary.stories.values().map(|(_, failed)| failed).sum::<u64>() != summary.failures.len() as u64
-    {
-        "its failure counts do not match its list of failures"
-    } else if summary.published > summary.messages {
-        "it counts more publishes than messages"
-    } else {
-        return Ok(());
-    };
-    Err(format!("is damaged: {cause}"))
 }

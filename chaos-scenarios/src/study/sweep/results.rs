@@ -104,7 +104,7 @@ impl Results {
         total.runs = parts.iter().flat_map(|(results, _)| results.runs.iter().cloned()).collect();
         total.runs.sort_by_key(Run::id);
         let named: Vec<_> = files.iter().zip(&parts).map(|(file, part)| (file.as_str(), &part.1)).collect();
-        let origin = merge::verify(merge::Options { partial, engine: None }, &named, total.failures())?;
+        let origin = merge::verify(partial, &named, total.failures())?;
         Ok((total, origin))
     }
 
